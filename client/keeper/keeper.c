@@ -402,6 +402,7 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
     while (waits && keeper_wait(keeper, time)) {
         waits = any_waits(keeper, call);
     }
+    bool shortens = false;
     for (size_t i = 0; !waits && i < call->item_count; i++) {
         const struct lease_set_request request = {.ns = keeper_namespace(keeper, call->ns),
                                                   .key = key_of(&call->items[i]),
@@ -412,9 +413,13 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
         if (!out_reserved[i]) {
             parts[i].sent_ns = request.sent_ns;
             parts[i].entry = lease_set_acquire(&keeper->lease_set, &request, &parts[i].number);
+            shortens = shortens || call->ttl_ms < parts[i].entry->lease.ttl_ms;
         }
     }
     keeper_unlock(keeper);
+    if (shortens) { /* the lease's deadline and its next renewal may have come closer */
+        keeper_wake(keeper);
+    }
     return !waits;
 }
 

@@ -244,12 +244,16 @@ static bool run_pass(struct tenure_keeper *keeper)
     buf_init(&pass.calls, LEASE_SET_BATCH_MAX * sizeof(struct pipeline_call));
     buf_init(&pass.items, LEASE_SET_BATCH_MAX * sizeof(struct tenure_item));
     buf_init(&pass.attached, 2 * LEASE_SET_BATCH_LEN_MAX); /* the last call can double the size */
+    uint64_t news_ns = lease_set_news_ns(&keeper->lease_set);
     while (gather_renewal(&pass)) {
     }
     while (gather_release(&pass)) {
     }
     if (pass.count == 0) {
         return false;
+    }
+    if (lease_set_news_ns(&keeper->lease_set) < news_ns) { /* a renewal may shorten a lease */
+        sleeper_wake(&keeper->notifier_sleeper);
     }
     keeper_unlock(keeper);
     size_t count = link_items(&pass);

@@ -118,6 +118,9 @@ static enum claim_step step_after(struct marker_claim *claim, struct tenure_repl
     struct tenure_outcome *outcome = reply_outcome(reply, 0);
     bool was_unknown = claim->unknown;
     claim->unknown = false;
+    if (was_unknown && outcome->kind == TENURE_OUTCOME_UNAVAILABLE) {
+        return CLAIM_STEP_UNKNOWN;
+    }
     if (claim->swaps) {
         return step_after_swap(claim, outcome, was_unknown);
     }
