@@ -161,6 +161,7 @@ class Replicas(Plugin):
         self.nodes = [Endpoint() for _ in self.ports]
         for number, node in enumerate(self.nodes, 1):
             node.socket_path = f"{folder}/{number}/run/api.sock"
+            (folder / str(number)).mkdir()  # its volume
 
     def variables(self, number):
         return {"TENURE_URL": f"tenure+unix://{self.nodes[number - 1].socket_path}"}
