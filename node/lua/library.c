@@ -16,6 +16,8 @@
 #include "node/lua/values.h"
 #include "node/net/tls/digest.h"
 
+#define ERROR_ARITY "ERR Wrong number of args calling Redis command from script"
+
 static struct job *job_of(lua_State *lua)
 {
     return lua_touserdata(lua, lua_upvalueindex(1));
@@ -60,6 +62,23 @@ static bool read_command(lua_State *lua, struct resp_command *command)
     return true;
 }
 
+/* Some lock clients begin each script with SELECT. The job's key is in one database, and the job
+ * cannot reach another. */
+static int select_database(lua_State *lua, const struct resp_command *command)
+{
+    struct job *job = job_of(lua);
+    if (command->count != 2) {
+        return push_error(lua, ERROR_ARITY);
+    }
+    char own[4];
+    (void)snprintf(own, sizeof own, "%u", (unsigned)job->message.database);
+    if (!job->message.has_database || !slice_equal(command->args[1], slice_text(own))) {
+        job_refuse(job, "a script may select only the database of its connection");
+    }
+    values_push_field(lua, "ok", slice_text("OK"));
+    return 1;
+}
+
 static int redis_pcall(lua_State *lua)
 {
     struct job *job = job_of(lua);
@@ -69,6 +88,9 @@ static int redis_pcall(lua_State *lua)
     }
     if (command.count == 0) {
         return push_error(lua, "ERR Please specify at least one argument for this redis lib call");
+    }
+    if (resp_is(command.args[0], "select")) {
+        return select_database(lua, &command);
     }
     bool publishes = resp_is(command.args[0], "publish");
     const struct string_command *spec = string_command_find(command.args[0]);
@@ -82,7 +104,7 @@ static int redis_pcall(lua_State *lua)
                             : command.count == 3 ? STRING_KEYS_NONE
                                                  : STRING_KEYS_ARITY;
     if (keys == STRING_KEYS_ARITY) {
-        return push_error(lua, "ERR Wrong number of args calling Redis command from script");
+        return push_error(lua, ERROR_ARITY);
     }
     if (job->read_only && (publishes || string_command_writes(spec))) {
         return push_error(lua, "ERR Write commands are not allowed from read-only scripts.");

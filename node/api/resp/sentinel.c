@@ -11,6 +11,8 @@
 
 #define SWITCH_CHANNEL "+switch-master"
 
+#define ERROR_NOT_READY "IDONTKNOW this node cannot serve locks now; ask another"
+
 /* Nearly all channels of a sentinel begin with + or -, and any such name is accepted. Other names
  * and patterns must match one of these. */
 static const char *const channels[] = {
@@ -105,7 +107,7 @@ static void put_address(struct resp_caller *caller, struct slice name,
     sentinel->name_len = name.len <= sizeof sentinel->name ? (uint32_t)name.len : 0;
     memcpy(sentinel->name, name.base, sentinel->name_len);
     if (!is_up) {
-        resp_put_error(&caller->writer, "IDONTKNOW this node cannot serve locks now; ask another");
+        resp_put_error(&caller->writer, ERROR_NOT_READY);
         return;
     }
     resp_put_array(&caller->writer, 2);
@@ -137,6 +139,8 @@ void resp_sentinel(struct resp_caller *caller, const struct slice *args, uint32_
         if (lists) {
             caller->sentinel.use = RESP_USE_SENTINEL;
             put_masters(caller, &master, is_up);
+        } else if (describes && !is_up && shared->sentinel.has_given_up) {
+            resp_put_error(writer, ERROR_NOT_READY); /* node-redis stays for the flag s_down */
         } else if (describes) {
             put_master(writer, args[1], &master, is_up);
         } else {

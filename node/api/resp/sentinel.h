@@ -49,6 +49,7 @@ struct resp_sentinel {
 struct resp_sentinel_shared {
     const char *names; /* the value of --redis-master-names; NULL or empty for the default */
     bool in_use;       /* a client has used this node as a sentinel */
+    bool has_given_up; /* the node has not been ready for longer than a failover takes */
 
     /* Finds the address at which this client reaches the node. Returns false if there is none. */
     bool (*locate)(struct resp_caller *caller, struct resp_master *out_master);

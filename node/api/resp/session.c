@@ -181,7 +181,9 @@ static void finish_command(struct resp_session *session, size_t reply_at)
 static void count_error(struct resp_session *session, size_t reply_at)
 {
     const struct buf *output = &session->caller.writer.bytes;
-    if (output->len > reply_at && output->base[reply_at] == '-') {
+    if (output->len > reply_at && output->base[reply_at] == '-' &&
+        !resp_refusals_answers_probe(session->name,
+                                     slice_from(output->base + reply_at, output->len - reply_at))) {
         session->caller.shared->stats.errors++;
     }
 }

@@ -132,6 +132,8 @@ static bool run_draft(struct resp_task *task, struct resp_table *table, struct r
         .kind = LUA_KIND_JOB,
         .resp3 = writer->resp3,
         .bound = transaction->key.len > 0,
+        .has_database = true,
+        .database = (uint8_t)task->action.database,
         .seed = task->job.seed,
         .name = task->action.key,
         .key = draft->key,
@@ -149,7 +151,7 @@ static bool accept_answer(struct resp_task *task, const struct lua_message *answ
     const struct string_key *key = &answer->key;
     bool creates = key->exists && key->has_ttl && !key->overflown && draft->version.token == 0;
     if (answer->kind == LUA_KIND_REFUSED) {
-        resp_put_error(&draft->replies, "INVALID %.*s; nothing was done",
+        resp_put_error(&draft->replies, "INVALID %.*s; nothing was done. This server is Tenure",
                        (int)min_u64(answer->body.len, WHY_LEN_MAX),
                        (const char *)answer->body.base);
         draft->refused = true;

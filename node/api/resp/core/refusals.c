@@ -8,6 +8,23 @@
 /* Clients send these when they connect, to learn what the server offers, and expect errors. */
 static const char *const probes[] = {"command", "config", "cluster", "readonly", "readwrite"};
 
+static bool is_probe(const char *command)
+{
+    for (size_t i = 0; i < sizeof probes / sizeof probes[0]; i++) {
+        if (strcmp(command, probes[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool resp_refusals_answers_probe(const char *command, struct slice reply)
+{
+    /* These two are offered, and clients probe for their subcommands. */
+    bool has_probes = strcmp(command, "client") == 0 || strcmp(command, "sentinel") == 0;
+    return (has_probes || is_probe(command)) && slice_starts_with(reply, slice_text("-ERR "));
+}
+
 void resp_refusals_name(struct slice name, char out_name[RESP_NAME_LEN])
 {
     bool is_word = name.len > 0 && name.len < RESP_NAME_LEN;
@@ -31,10 +48,8 @@ bool resp_refusals_note(struct resp_refusals *refusals, const char *command, con
                !slice_starts_with(reply, slice_text("-INCOMPATIBLE "))) {
         return false;
     }
-    for (size_t i = 0; i < sizeof probes / sizeof probes[0]; i++) {
-        if (strcmp(command, probes[i]) == 0) {
-            return false;
-        }
+    if (is_probe(command)) {
+        return false;
     }
     refusals->count++;
     refusals->script_count += digest[0] != '\0' ? 1 : 0;

@@ -21,6 +21,10 @@ struct resp_refusals {
  * it looks like no command's. */
 void resp_refusals_name(struct slice name, char out_name[RESP_NAME_LEN]);
 
+/* Returns true if the error `reply` only tells a client that something it probes for is missing. A
+ * healthy client gets such errors on each connection. */
+bool resp_refusals_answers_probe(const char *command, struct slice reply);
+
 /* Records a command if `reply`, which the node itself wrote, refuses it. Returns true if it did. */
 bool resp_refusals_note(struct resp_refusals *refusals, const char *command, const char *digest,
                         struct slice reply);
