@@ -4,9 +4,9 @@ Drawn programs use the real asyncio client, with its lock and renewer, on a node
 the clock is about to move, these promises are checked against the node's table:
 
 1. A holder believes for at most 99 % of what the table grants, short of a take, purge or restore.
-   It holds its lease on entry, and never again after a refused renewal.
+   It holds its lease on entry, and never again after a refused renewal or its release.
 2. No healthy lease is lost, or renewed late.
-3. Each loss is told.
+3. Each loss is told, and the release of a lost lease raises.
 4. A lease that its program has let go of is gone within two TTLs after the cluster serves again.
 5. Nothing crashes or hangs, and nothing is left at the end.
 6. The flags of each lease agree with `lock_sim_states`.
@@ -34,6 +34,7 @@ from lock_sim_programs import TTLS_MS, DrawnLock, Job, sleep_ms
 from lock_sim_states import check_flags
 from tenure import Kind
 from tenure._internal.keeper import lock_errors
+from tenure._internal.keeper.acquisition import Acquisition
 from tenure._internal.keeper.renewer import _renewers, held_rows
 from tenure._internal.rpc.process import private_random
 from virtual_time import NS_PER_MS, World
@@ -142,6 +143,13 @@ class History(World):
 
         await run_jobs(jobs, note_refusals, *rest)
 
+    async def release(self, core, release=Acquisition.release):
+        """Notes a release that hides a loss. Its caller is inside the product, which may catch."""
+        is_lost = not core.is_ending and not core.is_valid() and core.token not in self.leases()
+        await release(core)
+        if is_lost:
+            self.reported.append(AssertionError("the release of a lost lease does not raise"))
+
     @contextlib.contextmanager
     def robbing(self):
         before = self.leases()
@@ -171,6 +179,9 @@ class History(World):
         leases = self.leases()
         for token, hold in self.holds.items():
             assert hold.on_lost_calls <= 1, f"{hold.name} got on_lost twice"
+            core = hold.lease._core
+            assert core.is_covered or not (core.is_ending and core.holds()), (
+                f"{hold.name} holds after its release has begun")
             if hold.left_ms is None:
                 self.check_working(hold, leases.get(token))
             elif token in leases:
@@ -236,6 +247,7 @@ def run_seed(seed):
     private_random().seed(seed)
     asked_ns = collections.deque([-math.inf] * 20, 20)
     with (mock.patch.object(time, "clock_gettime_ns", clock),
+          mock.patch.object(Acquisition, "release", lambda core: history.release(core)),
           mock.patch.object(lock_errors, "_asked_ns", asked_ns)):
         try:
             history.loop.run_until_complete(history.play())
