@@ -252,7 +252,9 @@ static bool run_pass(struct tenure_keeper *keeper)
     if (pass.count == 0) {
         return false;
     }
-    if (lease_set_news_ns(&keeper->lease_set) < news_ns) { /* a renewal may shorten a lease */
+    /* A renewal may shorten a lease. Between two slices the notifier may have gone to sleep until
+     * later than `news_ns`. */
+    if (pass.count >= SLICE_COUNT || lease_set_news_ns(&keeper->lease_set) < news_ns) {
         sleeper_wake(&keeper->notifier_sleeper);
     }
     keeper_unlock(keeper);

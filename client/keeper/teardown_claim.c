@@ -33,13 +33,16 @@ struct marker_claim {
     /* True if the next claim may wait at the node for the key. The first claim never waits. */
     bool waits;
     bool unknown; /* true if a claim since the last reply may have taken effect */
+    /* True once any claim has ended UNKNOWN. A later refusal does not rule out that it turned our
+     * lease into a marker, which has expired since. */
+    bool ever_unknown;
 };
 
 enum claim_step {
     CLAIM_STEP_DONE,
     CLAIM_STEP_AGAIN,
-    /* A reply was lost, and the key now has a teardown marker that may or may not be this
-     * teardown's. */
+    /* A reply was lost, and no later one tells what that claim did: the key now has a marker that
+     * may or may not be this teardown's, or the cluster has reached a limit. */
     CLAIM_STEP_UNKNOWN,
 };
 
@@ -118,7 +121,7 @@ static enum claim_step step_after(struct marker_claim *claim, struct tenure_repl
     struct tenure_outcome *outcome = reply_outcome(reply, 0);
     bool was_unknown = claim->unknown;
     claim->unknown = false;
-    if (was_unknown && outcome->kind == TENURE_OUTCOME_UNAVAILABLE) {
+    if (claim->ever_unknown && outcome->kind == TENURE_OUTCOME_UNAVAILABLE) {
         return CLAIM_STEP_UNKNOWN;
     }
     if (claim->swaps) {
@@ -166,11 +169,12 @@ enum tenure_error teardown_claim(struct tenure_client *client, const struct tenu
                 return TENURE_ERROR_UNKNOWN;
             }
         } else if (error != TENURE_ERROR_UNKNOWN) {
-            *out_failure = claim.unknown ? *out_failure : failure;
+            *out_failure = claim.ever_unknown ? *out_failure : failure;
             return out_failure->error;
         } else {
             *out_failure = failure;
             claim.unknown = true;
+            claim.ever_unknown = true;
             uint64_t again_ns = min_u64(tenure_now_ns() + PAUSE_NS, claim.end_ns);
             if (io->await(io->ctx, -1, call->cancel_fd, again_ns) == IO_EVENT_CANCELLED) {
                 break;
@@ -179,6 +183,6 @@ enum tenure_error teardown_claim(struct tenure_client *client, const struct tenu
         left_ms = ms_until(claim.end_ns);
         left_ms = claim.unknown || left_ms == 0 ? left_ms : max_u64(left_ms, DEADLINE_MS_MIN);
     } while (left_ms >= DEADLINE_MS_MIN);
-    return claim.unknown ? TENURE_ERROR_UNKNOWN
-                         : failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+    return claim.ever_unknown ? TENURE_ERROR_UNKNOWN
+                              : failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
 }

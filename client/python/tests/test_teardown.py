@@ -65,6 +65,17 @@ def test_what_may_have_been_claimed_stays_unknown(fake: FakeNode) -> None:
         client.teardown("box", ttl_ms=LONG_MS)
 
 
+def test_a_limit_as_the_outcome_leaves_a_claim_unknown(fake: FakeNode) -> None:
+    def once_silent(peer: Peer, number: int, method: str, names: dict[str, Any]) -> object:
+        limited = {"outcome": "UNAVAILABLE", "limit": "leases"}
+        return len(fake.requests) > 1 and peer.answer(number, outcomes=[limited])
+
+    fake.on_request = once_silent
+    with Client(fake.path) as client, pytest.raises(UnknownError):
+        client.teardown("box", ttl_ms=LONG_MS)
+    assert fake.methods() == ["claim", "claim"]
+
+
 @pytest.mark.parametrize("ending", ["teardown", "shutdown"])
 def test_a_release_that_was_not_answered_is_asked_again(fake: FakeNode, ending: str) -> None:
     def answer(peer: Peer, number: int, method: str, names: dict[str, Any]) -> object:

@@ -195,6 +195,32 @@ UNIT(test_keeper__a_renewal_counts_by_the_ttl_that_it_asked_for)
     fake_node_stop(node, false);
 }
 
+/* The unanswered claim may have shortened the lease, while the keeper's threads sleep until the
+ * times of the long TTL. */
+UNIT(test_keeper__a_shorter_ttl_counts_while_its_claim_is_in_flight)
+{
+    struct listener listener = {0};
+    struct keyed_outcome outcome;
+    const struct fake_step steps[] = {step_of(&outcome, OUTCOME_KIND_GRANTED, 1),
+                                      {.kind = FAKE_STEP_SILENCE}};
+    struct fake_node *node = fake_node_start(steps, 2);
+    struct tenure_client *client = client_of(node);
+    struct tenure_keeper *keeper = keep(client, &listener);
+    assert_int_equal(acquire(keeper, "box", 100 * TTL_MS), 77);
+    wait_until_told(&listener.safe, 1);
+    sleep_ms(50); /* for the threads to fall asleep */
+    struct tenure_reply *reply = NULL;
+    const struct tenure_item item = {.key = "box"};
+    const struct tenure_call call = {
+        .ttl_ms = SHORT_TTL_MS, .deadline_ms = TTL_MS, .items = &item, .item_count = 1};
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_UNKNOWN);
+    wait_until_told(&listener.lost, 2); /* at the deadline, and again when the claim ends */
+    assert_in_range(fake_node_seen(node).requests, 3, UINT32_MAX); /* it has tried to renew */
+    tenure_keeper_destroy(keeper);
+    tenure_client_destroy(client);
+    fake_node_stop(node, false);
+}
+
 /* It was established again, which nobody heard of before the deadline: it is lost, and must not
  * keep everybody out. */
 UNIT(test_keeper__lets_go_what_came_back_too_late)
@@ -368,8 +394,8 @@ static void on_lost(void *ctx, const struct tenure_event *event)
     }
 }
 
-UNIT_WITH(test_keeper__everything_can_be_called_from_its_events_C8,
-          gateway_set_up, gateway_tear_down)
+UNIT_WITH(test_keeper__everything_can_be_called_from_its_events_C8, gateway_set_up,
+          gateway_tear_down)
 {
     struct caller caller = {.fixture = *state};
     const struct tenure_keeper_options options = {.on_event = on_lost, .ctx = &caller};
@@ -430,8 +456,8 @@ static int try_everything(struct fixture *fixture, struct tenure_teardown *teard
 
 /* It inherits no lease, no marker and no thread; it can have its own, and ends as any process
  * does. Its parent notices nothing. */
-UNIT_WITH(test_keeper__a_child_process_costs_its_parent_nothing_C7,
-          gateway_set_up, gateway_tear_down)
+UNIT_WITH(test_keeper__a_child_process_costs_its_parent_nothing_C7, gateway_set_up,
+          gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -484,8 +510,8 @@ static unsigned entries_of(const char *path)
     return count;
 }
 
-UNIT_WITH(test_keeper__keepers_and_teardowns_leave_nothing_behind_C10,
-          gateway_set_up, gateway_tear_down)
+UNIT_WITH(test_keeper__keepers_and_teardowns_leave_nothing_behind_C10, gateway_set_up,
+          gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct listener listener = {0};

@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "tests/client/fake_node.h"
 #include "tests/client/keeper/keeper_bed.h"
@@ -52,8 +53,8 @@ static void expect_outcomes(struct tenure_reply *reply, const enum tenure_outcom
     tenure_reply_free(reply);
 }
 
-UNIT_WITH(test_reserve__a_reserved_key_is_refused_and_the_others_are_not,
-          gateway_set_up, gateway_tear_down)
+UNIT_WITH(test_reserve__a_reserved_key_is_refused_and_the_others_are_not, gateway_set_up,
+          gateway_tear_down)
 {
     struct fixture *fixture = *state;
     static const char *const keys[] = {"a", "box", "held", "box", "b"};
@@ -202,8 +203,8 @@ UNIT_WITH(test_reserve__a_refused_teardown_leaves_it_reserved, gateway_set_up, g
     tenure_reservation_end(reserve(fixture, "box"));
 }
 
-UNIT_WITH(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost,
-          gateway_set_up, gateway_tear_down)
+UNIT_WITH(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost, gateway_set_up,
+          gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -254,6 +255,72 @@ UNIT(test_reserve__a_teardown_that_may_have_begun_shortens_belief)
     fake_node_stop(node, false);
 }
 
+/* Holds a lease, and promotes its reservation. The reply to the first claim of the marker is lost,
+ * and the `count` steps of `then` answer the further claims. */
+static void expect_unknown_teardown(const struct fake_step *then, size_t count)
+{
+    struct fixture fixture = {0};
+    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = NULL;
+    struct tenure_failure failure;
+    struct keyed_outcome granted = {
+        .outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 5, .expiry_ms = 1000 + WAIT_MS},
+        .position = {.index = 1, .place = 1},
+        .clock_ms = 1000};
+    struct fake_step steps[FAKE_NODE_STEPS_MAX] = {
+        {.kind = FAKE_STEP_ANSWER,
+         .reply = {.position = granted.position, .outcomes = &granted, .outcome_count = 1}},
+        {.kind = FAKE_STEP_HANG_UP}};
+    memcpy(steps + 2, then, count * sizeof *then);
+    const struct tenure_item item = {.key = "box"};
+    const struct tenure_call lasting = {.ttl_ms = WAIT_MS, .items = &item, .item_count = 1};
+    const struct tenure_call brief = {.ttl_ms = 10, .deadline_ms = WAIT_MS, .wait_ms = WAIT_MS / 2};
+    struct fake_node *node = fake_node_start(steps, 2 + count);
+    (void)snprintf(fixture.socket, sizeof fixture.socket, "%s", fake_node_path(node));
+    fixture.client = gateway_connect(&fixture, "me");
+    assert_int_equal(tenure_keeper_create(fixture.client, NULL, &fixture.keeper, NULL),
+                     TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(fixture.keeper, &lasting, &reply, NULL),
+                     TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    struct tenure_reservation *reservation = reserve(&fixture, "box");
+    assert_int_equal(tenure_reservation_promote(&reservation, &brief, &teardown, &reply, &failure),
+                     TENURE_ERROR_UNKNOWN);
+    assert_int_equal(failure.error, TENURE_ERROR_UNKNOWN);
+    assert_false(holds(&fixture, "box"));
+    tenure_reservation_end(reservation);
+    tenure_keeper_destroy(fixture.keeper);
+    tenure_client_destroy(fixture.client);
+    fake_node_stop(node, false);
+}
+
+UNIT(test_reserve__a_limit_does_not_rule_out_an_unknown_teardown)
+{
+    struct keyed_outcome limited = {
+        .outcome = {.kind = OUTCOME_KIND_UNAVAILABLE, .limit = LIMIT_KIND_LEASES},
+        .position = {.index = 3, .place = 1}};
+    const struct fake_step then = {
+        .kind = FAKE_STEP_ANSWER,
+        .reply = {.position = limited.position, .outcomes = &limited, .outcome_count = 1}};
+    expect_unknown_teardown(&then, 1);
+}
+
+/* The marker has expired and a peer has the key. The claim that waits for the peer fails. */
+UNIT(test_reserve__a_failed_wait_does_not_rule_out_an_unknown_teardown)
+{
+    struct keyed_outcome held = {.outcome = {.kind = OUTCOME_KIND_HELD,
+                                             .holder = {.owner = slice_text("peer"),
+                                                        .state = LEASE_STATE_OWN,
+                                                        .token = 7,
+                                                        .ms_left = TTL_MS}},
+                                 .position = {.index = 3, .place = 1}};
+    const struct fake_step then[] = {
+        {.kind = FAKE_STEP_ANSWER,
+         .reply = {.position = held.position, .outcomes = &held, .outcome_count = 1}},
+        {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_LIMIT}}};
+    expect_unknown_teardown(then, 2);
+}
+
 static void *release_box(void *ctx)
 {
     struct fixture *fixture = ctx;
@@ -266,8 +333,8 @@ static void *release_box(void *ctx)
 }
 
 /* Behind a release of the key, to which the node says nothing. */
-UNIT_WITH(test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline,
-          gateway_set_up, gateway_tear_down)
+UNIT_WITH(test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline, gateway_set_up,
+          gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
