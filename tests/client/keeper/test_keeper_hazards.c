@@ -394,8 +394,8 @@ static void on_lost(void *ctx, const struct tenure_event *event)
     }
 }
 
-UNIT_WITH(test_keeper__everything_can_be_called_from_its_events_C8, gateway_set_up,
-          gateway_tear_down)
+UNIT_WITH(test_keeper__everything_can_be_called_from_its_events_C8,
+          gateway_set_up, gateway_tear_down)
 {
     struct caller caller = {.fixture = *state};
     const struct tenure_keeper_options options = {.on_event = on_lost, .ctx = &caller};
@@ -456,8 +456,8 @@ static int try_everything(struct fixture *fixture, struct tenure_teardown *teard
 
 /* It inherits no lease, no marker and no thread; it can have its own, and ends as any process
  * does. Its parent notices nothing. */
-UNIT_WITH(test_keeper__a_child_process_costs_its_parent_nothing_C7, gateway_set_up,
-          gateway_tear_down)
+UNIT_WITH(test_keeper__a_child_process_costs_its_parent_nothing_C7,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -510,8 +510,8 @@ static unsigned entries_of(const char *path)
     return count;
 }
 
-UNIT_WITH(test_keeper__keepers_and_teardowns_leave_nothing_behind_C10, gateway_set_up,
-          gateway_tear_down)
+UNIT_WITH(test_keeper__keepers_and_teardowns_leave_nothing_behind_C10,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct listener listener = {0};

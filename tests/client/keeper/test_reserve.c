@@ -53,8 +53,8 @@ static void expect_outcomes(struct tenure_reply *reply, const enum tenure_outcom
     tenure_reply_free(reply);
 }
 
-UNIT_WITH(test_reserve__a_reserved_key_is_refused_and_the_others_are_not, gateway_set_up,
-          gateway_tear_down)
+UNIT_WITH(test_reserve__a_reserved_key_is_refused_and_the_others_are_not,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     static const char *const keys[] = {"a", "box", "held", "box", "b"};
@@ -203,8 +203,8 @@ UNIT_WITH(test_reserve__a_refused_teardown_leaves_it_reserved, gateway_set_up, g
     tenure_reservation_end(reserve(fixture, "box"));
 }
 
-UNIT_WITH(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost, gateway_set_up,
-          gateway_tear_down)
+UNIT_WITH(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -333,8 +333,8 @@ static void *release_box(void *ctx)
 }
 
 /* Behind a release of the key, to which the node says nothing. */
-UNIT_WITH(test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline, gateway_set_up,
-          gateway_tear_down)
+UNIT_WITH(test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
