@@ -289,11 +289,11 @@ def make_chart() -> bytes:
 def pack_node_client(out: pathlib.Path) -> None:
     """Packs a copy, because npm generates files beside the sources, and tests pack in parallel."""
     with tempfile.TemporaryDirectory() as copy:
-        os.symlink(ROOT / "build", f"{copy}/build")
-        shutil.copytree(ROOT / "client/node", f"{copy}/client/node",
-                        ignore=shutil.ignore_patterns("node_modules"))  # a release uses Debian's
-        output_of(ROOT / "build/node-tools/usr/bin/npm", "pack", "--offline", "--loglevel=error",
-                  "--pack-destination", out, f"{copy}/client/node")
+        shutil.copytree(ROOT / "client/node", copy, dirs_exist_ok=True,
+                        ignore=shutil.ignore_patterns("node_modules", "dist"))
+        os.symlink(ROOT / "client/node/node_modules", f"{copy}/node_modules")
+        output_of("npm", "pack", "--offline", "--ignore-scripts=false", "--loglevel=error",
+                  "--pack-destination", out, copy)
 
 
 def release_architecture(arch: str) -> pathlib.Path:

@@ -1,5 +1,6 @@
 // Prints what the package "released" offers and "tenure-client" does not, one finding a line.
-// Copy it to a project that has both, and lock.mjs. Its argument is the folder of Node's tools.
+// Copy it to a project that has both, and lock.mjs. Its argument is a node_modules with
+// TypeScript 4.8, the oldest that must accept the declarations.
 import { readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname } from "node:path";

@@ -21,7 +21,9 @@ from http_api import HTTP, port_of
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, "..", "..")
 BUILDS = os.path.realpath(os.path.join(ROOT, "build", "releases"))  # shared by all presets
-NODE_TOOLS = os.path.realpath(os.path.join(ROOT, "build", "node-tools"))
+NODE_MODULES = os.path.realpath(os.path.join(ROOT, "build", "nodejs", "node_modules"))
+# What the releases without a lock file were packed with.
+OLD_NODE_TOOLS = ("typescript@4.8.4", "esbuild@0.17.0", "@types/node@18.18.14")
 LIBRARIES = ("tenure-shared", "tenure-node")
 FORMATS = (7,)  # of the next record; the earlier ones have not changed since theirs
 GO_PACKAGES = ("client/go", "client/go/kubelock", "client/go/tenuretest")
@@ -108,12 +110,27 @@ def go_api(source):
     return sorted(set(done.stdout.splitlines()))
 
 
+def install_node_tools(source):
+    """Up to 0.9.0, a release has no lock file and looks for its tools in Debian's layout."""
+    package = pathlib.Path(source, "client/node")
+    if (package / "package-lock.json").exists():
+        subprocess.run(["npm", "ci", "--include=dev", "--ignore-scripts"], cwd=package, check=True)
+        return
+    usr = pathlib.Path(source, "build/node-tools/usr")
+    subprocess.run(["npm", "install", "--ignore-scripts", "--prefix", usr / "share",
+                    *OLD_NODE_TOOLS], check=True)
+    for link, target in (("share/nodejs", "node_modules"), ("bin", "share/node_modules/.bin"),
+                         ("bin/npm", shutil.which("npm"))):
+        (usr / link).unlink(missing_ok=True)
+        (usr / link).symlink_to(target)
+
+
 def pack_node_client(source, folder):
     """Packs the Node.js package as a release of that source does; returns the file's path."""
-    if not os.path.exists(NODE_TOOLS):
-        raise Skip("no build/node-tools; `scripts/setup --node` unpacks them")
-    with contextlib.suppress(FileExistsError):
-        os.symlink(NODE_TOOLS, os.path.join(source, "build", "node-tools"))
+    if source != ROOT:
+        install_node_tools(source)
+    elif not os.path.exists(NODE_MODULES):
+        raise Skip("no build/nodejs; `scripts/setup --node` installs it")
     folder = pathlib.Path(folder)
     runpy.run_path(os.path.join(source, "scripts", "release.py"))["pack_node_client"](folder)
     return next(folder.glob("tenure-client-*.tgz"))

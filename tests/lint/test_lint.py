@@ -39,6 +39,7 @@ CASES = [
     ("eslint", "node/y.js", "document.title = 1;\n", None),
     ("tsc", "client/node/x.mjs", "export const same = (untyped) => untyped;\n", "TS7006"),
     ("javac", "client/examples/X.java", "class X { java.util.List raw; }\n", "rawtypes"),
+    ("javac", "tests/x/redis_clients/X.java", "import redis.clients.jedis.Jedis;\n", None),
 ]
 
 

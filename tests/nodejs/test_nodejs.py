@@ -5,7 +5,6 @@ import http.client
 import os
 import pathlib
 import re
-import runpy
 import shutil
 import signal
 import socket
@@ -14,14 +13,18 @@ import time
 
 import pytest
 
-from harness import Skip, check, free_port, wait_until
+import release
+from harness import check, free_port, wait_until
 from http_api import port_of
 from http_examples import Example, needs, slow_replies
 from http_failover import await_renewals, cluster_with_http_ports, lose_each_node
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CLIENT = os.environ.get("TENURE_NODE_CLIENT", f"{ROOT}/client/node/tenure.mjs")
-TOOLS = ROOT / "build/node-tools/usr"
+TOOLS = ROOT / "client/node/node_modules"
+TEST_TOOLS = pathlib.Path(release.NODE_MODULES)  # those of the package.json beside this file
+NODES = {age: TEST_TOOLS / f"node-{age}-{os.uname().machine}/bin/node"
+         for age in ("oldest", "newest")}
 
 
 class Scenario(Example):
@@ -150,19 +153,14 @@ def case_nodejs_slow_commits(name):
             return scenario.finish()
 
 
-def need_tools():
-    if not TOOLS.exists():
-        raise Skip("no build/node-tools; `scripts/setup --node` unpacks them")
-
-
 def build_server(cluster, urls, port):
     """Follows the manual outside the checkout. An export lasts until the server gets SIGUSR2."""
     project = pathlib.Path(cluster.folder, "project")
     project.mkdir()
     (project / "package.json").write_text("{}")
     (project.parent / "node_modules/@types").mkdir(parents=True)
-    (project.parent / "node_modules/@types/node").symlink_to(TOOLS / "share/nodejs/@types/node")
-    runpy.run_path(str(ROOT / "scripts/release.py"))["pack_node_client"](project)
+    (project.parent / "node_modules/@types/node").symlink_to(TOOLS / "@types/node")
+    release.pack_node_client(release.ROOT, project)
     page = "".join((ROOT / name).read_text("utf-8")
                    for name in ("docs/node.md", "client/node/README.md"))
     source = re.search(r"```ts\n(.*?)```", page, re.DOTALL)[1].replace("8000", str(port))
@@ -173,13 +171,10 @@ def build_server(cluster, urls, port):
         () => tenure.hold("job", () => 1, { wait: 0 });
         // @ts-expect-error the result is that of the work
         (): Promise<number> => tenure.hold("job", ({ token }) => token);""")
-    (project / "bin").mkdir()
-    for tool in ("npm", "tsc", "esbuild"):
-        (project / "bin" / tool).symlink_to(TOOLS / "bin" / tool)
     cluster.token_file()  # waits until the cluster accepts access rules
     subprocess.run(["bash", "-ec", "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))],
                    cwd=project, check=True, env={
-                       "PATH": f"{project}/bin:{cluster.build}:{os.environ['PATH']}",
+                       "PATH": f"{TOOLS}/.bin:{cluster.build}:{os.environ['PATH']}",
                        "HOME": str(project), "npm_config_offline": "true",
                        "npm_config_audit": "false", "TENURE_SOCKET": cluster.leader().socket_path})
     shutil.rmtree(project / "node_modules")
@@ -187,9 +182,9 @@ def build_server(cluster, urls, port):
 
 
 @pytest.mark.timeout(240)
-def case_nodejs_packed():
+@pytest.mark.parametrize("age", NODES)
+def case_nodejs_packed(age):
     """The manual's server answers 429, and keeps 500 locks while each node dies and then hangs."""
-    need_tools()
     port = free_port()
 
     def is_listening():
@@ -202,7 +197,7 @@ def case_nodejs_packed():
         return connection
 
     with cluster_with_http_ports() as (cluster, urls):
-        command = ["env", "-C", build_server(cluster, urls, port), "node", "server.cjs"]
+        command = ["env", "-C", build_server(cluster, urls, port), NODES[age], "server.cjs"]
         with Example(cluster, command, {"PATH": os.environ["PATH"]}) as server:
             wait_until(is_listening, "the server listens")
             exports = [ask(number // 2) for number in range(500)]

@@ -1,15 +1,16 @@
-"""Each way to load the packed Node.js client, in a project outside the checkout."""
+"""Each way to load the packed Node.js client, in a project outside the checkout, on the oldest and
+the newest Node.js."""
 import json
 import os
-import runpy
 import shutil
 import subprocess
 
 import pytest
 
+import release
 from harness import Cluster, check
 from http_api import HTTP, port_of
-from test_nodejs import ROOT, TOOLS, need_tools
+from test_nodejs import NODES, ROOT, TEST_TOOLS, TOOLS
 
 pytestmark = pytest.mark.timeout(300)  # the first case also packs
 
@@ -40,6 +41,11 @@ const options: HoldOptions = { waitMs: 0, signal: held.signal, permits: [permit]
 // @ts-expect-error the token is a string
 (): number => held.token;
 """
+LATER_TYPES = """
+import { Lock, Options } from "tenure-client";
+(): Options => ({ urls: [], tokenFile: "t", ttlMs: undefined, onError: undefined });
+(lock: Lock): Promise<void> => lock[Symbol.asyncDispose]();
+"""
 
 
 def install(archive, project):
@@ -51,22 +57,22 @@ def install(archive, project):
 
 @pytest.fixture(scope="module")
 def archive(tmp_path_factory):
-    need_tools()
-    folder = tmp_path_factory.mktemp("packed")
-    runpy.run_path(str(ROOT / "scripts/release.py"))["pack_node_client"](folder)
-    return next(folder.glob("*.tgz"))
+    return release.pack_node_client(release.ROOT, tmp_path_factory.mktemp("packed"))
 
 
-@pytest.fixture
-def run(archive, tmp_path):
+@pytest.fixture(params=NODES)
+def run(request, archive, tmp_path):
     """Runs a command in tmp_path, which has the package and a node. Returns all that it printed."""
     def output_of(*command):
         done = subprocess.run(command, cwd=tmp_path, text=True, capture_output=True, env={
-            "PATH": os.environ["PATH"], "TENURE_TOKEN_FILE": cluster.token_file(),
+            "PATH": f"{node.parent}:{os.environ['PATH']}",
+            "TENURE_TOKEN_FILE": cluster.token_file(),
             "TENURE_HTTP": f"http://127.0.0.1:{port_of(cluster.nodes[0])}"}, timeout=120)
         check(done.returncode == 0, f"{command}:\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
+    node = NODES[request.param]
+    check(node.exists(), f"there is no {node}")
     install(archive, tmp_path)
     with Cluster(1, options=HTTP) as cluster:
         yield output_of
@@ -84,22 +90,21 @@ def case_packed_in_jest(run, tmp_path):
     (tmp_path / "hold.test.js").write_text(
         f'const {{ KeyBusy, Tenure }} = require("tenure-client");{HOLD}'
         'test("hold", () => expect(isExclusive()).resolves.toBe(true), 60000);')
-    # Debian's Jest asks Node where Debian's modules are, which only Debian's Node knows.
-    (tmp_path / "debian.js").write_text(f"""Object.defineProperty(process, "config", {{ value: {{
-        variables: {{ node_prefix: "{TOOLS}", node_relative_path: "share/nodejs" }} }} }});""")
-    run("node", "-r", "./debian.js", TOOLS / "bin/jest", "--runInBand", "--cacheDirectory=cache")
+    run("node", TEST_TOOLS / "jest/bin/jest.js", "--runInBand", "--cacheDirectory=cache")
 
 
+@pytest.mark.parametrize("tools", [TEST_TOOLS, TOOLS], ids=["old_typescript", "new_typescript"])
 @pytest.mark.parametrize("module, suffixes", [("commonjs", ["ts"]), ("node16", ["cts", "mts"])])
-def case_packed_in_typescript(module, suffixes, run, tmp_path):
-    """The program also compiles with the package of 0.6.0, so it uses only what was released."""
+def case_packed_in_typescript(module, suffixes, tools, run, tmp_path):
+    """The main program also compiles with the package of 0.6.0, so it uses what was released."""
     install(ROOT / "tests/compat/7d1e4b66/tenure-client-0.6.0.tgz", tmp_path / "released")
     names = [f"main.{suffix}" for suffix in suffixes]
     sources = [*names, f"released/{names[-1]}"]
     for name in sources:
         (tmp_path / name).write_text(PROGRAM + RELEASED_TYPES)
-    run(TOOLS / "bin/tsc", "--strict", "--module", module, "--target", "es2022",
-        "--skipDefaultLibCheck", *sources)
+    (tmp_path / "later.ts").write_text(LATER_TYPES)
+    run("node", tools / "typescript/lib/tsc.js", "--strict", "--exactOptionalPropertyTypes",
+        "--module", module, "--target", "es2022", "--skipDefaultLibCheck", "later.ts", *sources)
     for name in names:
         check(run("node", name.replace("ts", "js")) == "true\n", name)
 
@@ -109,7 +114,7 @@ def case_packed_in_typescript(module, suffixes, run, tmp_path):
 def case_packed_in_a_bundle(source, name, run, tmp_path):
     """A bundle does not run the client's own program, whatever its name and arguments."""
     (tmp_path / "main.mjs").write_text(PROGRAM.replace("tenure-client", source))
-    run(TOOLS / "bin/esbuild", "main.mjs", "--bundle", "--platform=node", f"--outfile={name}",
+    run(TOOLS / ".bin/esbuild", "main.mjs", "--bundle", "--platform=node", f"--outfile={name}",
         "--format=esm" if name.endswith("mjs") else "--format=cjs")
     shutil.rmtree(tmp_path / "node_modules")
     said = run("node", name, "lock", "other", "0")
@@ -126,17 +131,15 @@ def case_packed_file_is_program_and_library(path, run, tmp_path):
 
 
 def case_packs_with_its_own_node_modules(archive, tmp_path):
-    """Outside a checkout, with only the development dependencies that package.json names. Debian's
-    copies stand for what npm would install."""
-    package = shutil.copytree(ROOT / "client/node", tmp_path / "elsewhere/client/node",
+    """Outside a checkout, `npm ci` and `npm pack` make the same file as a release."""
+    package = shutil.copytree(ROOT / "client/node", tmp_path / "elsewhere",
                               ignore=shutil.ignore_patterns("node_modules"))
-    pack = [TOOLS / "bin/npm", "pack", "--offline", "--loglevel=error"]
-    refusal = subprocess.run(pack, cwd=package, text=True, capture_output=True, check=False)
-    check(refusal.returncode != 0 and "run `npm install`" in refusal.stderr, refusal.stderr)
-    for name in json.loads((package / "package.json").read_text())["devDependencies"]:
-        link = package / "node_modules" / name
-        link.parent.mkdir(exist_ok=True, parents=True)
-        link.symlink_to(next(path for folder in (TOOLS, TOOLS / "share")
-                             if (path := folder / "node_modules" / name).exists()))
-    subprocess.run(pack, cwd=package, check=True)
-    check(next(package.glob("*.tgz")).read_bytes() == archive.read_bytes(), "the packages differ")
+    for command in ("ci --prefer-offline --no-audit", "pack"):
+        subprocess.run(["npm", *command.split()], cwd=package, check=True)
+    check((package / archive.name).read_bytes() == archive.read_bytes(), "the packages differ")
+
+
+@pytest.mark.parametrize("directory", ["client/node", "tests/nodejs"])
+def test_lock_file_names_no_registry(directory):
+    packages = json.loads((ROOT / directory / "package-lock.json").read_text())["packages"]
+    assert not [name for name, package in packages.items() if "resolved" in package]

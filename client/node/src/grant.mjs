@@ -13,6 +13,7 @@ export class Grant {
   #expiry;
   #tickedAt = performance.now();
   #blockedMs = 0; // for how long the event loop has stood still since the last renewal
+  /** @type {AbortSignal} */
   ended = this.#controller.signal;
   renewedAt = 0; // when the last successful request was sent
   renewingSince = Infinity; // when the first renewal after that began
