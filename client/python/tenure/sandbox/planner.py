@@ -14,6 +14,7 @@ from tenure.sandbox.backend import BoundedBackend, Capabilities, Support
 from tenure.sandbox.config import Config, invalid, version_text
 from tenure.sandbox.errors import BackendError
 from tenure.sandbox.registry import Registry
+from tenure.sandbox.shielding import shield
 from tenure.sandbox.spec import Spec, check_nested_sources
 
 SpecFunction = Callable[..., Spec | Awaitable[Spec]]
@@ -86,7 +87,7 @@ class Planner:
         """Concurrent callers share one question."""
         if self._asking is None or self._asking.done():
             self._asking = self._registry.spawn(self._ask())
-        return await asyncio.shield(self._asking)
+        return await shield(self._asking)
 
     async def _ask(self) -> Capabilities:
         self._known = await self._backend.negotiate(is_first=self._known is None)

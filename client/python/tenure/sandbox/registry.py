@@ -17,6 +17,7 @@ from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
 from tenure import TenureError, aio, now_ns
 from tenure.sandbox.backend import Instance
 from tenure.sandbox.errors import BackendError, ClosedError
+from tenure.sandbox.shielding import shield
 from tenure.sandbox.spec import Spec
 from tenure.sandbox.turn import TurnLease
 
@@ -308,7 +309,7 @@ class AsyncSandbox:
         self._registry.check_loop()
         if self._closing is None or self._closing.cancelled():
             self._closing = self._registry.spawn(self._close())
-        await asyncio.shield(self._closing)
+        await shield(self._closing)
 
     async def _close(self) -> None:
         try:
