@@ -25,6 +25,13 @@ class Logging(tenure.Client):
     def release(self, key: str, **options: typing.Any) -> tenure.Outcome:
         return super().release(key, **options)
 
+P = typing.ParamSpec("P")
+T = typing.TypeVar("T")
+
+def retry(function: typing.Callable[P, T]) -> typing.Callable[P, T]:
+    return function
+
+tenure.Client.take = retry(tenure.Client.take)  # type: ignore[method-assign]  # ty: ignore
 client = Logging()
 owners: Owners = client
 typing.assert_type(tenure.Client.claim(client, "job", ttl_ms=1000), tenure.Outcome)

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import threading
 import time
 from collections.abc import Iterator
 
@@ -25,7 +24,7 @@ from tenure._internal.protocol.rules import (
     check_text,
 )
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
-from tenure._internal.rpc.threads import start_thread
+from tenure._internal.rpc.threads import new_thread, start_thread
 from tenure.client import Client
 from tenure.errors import TenureError, UnavailableError, UnknownError
 
@@ -137,7 +136,7 @@ class Breaker:
             self._open_until_ns = at_ns + _EXTENSION_NS
             logger.warning("Tenure does not answer; calls fail at once until it does: %s", error)
             with contextlib.suppress(UnavailableError):
-                start_thread(threading.Thread(target=self._probe, name="tenure-probe", daemon=True))
+                start_thread(new_thread(self._probe, "tenure-probe"))
 
     def _probe(self) -> None:
         """The probe is a write, because a cluster whose disks hang may still answer reads."""

@@ -2,7 +2,9 @@
 test_interrupts.py have more of the kind; tests/python/matrix runs them on each version."""
 
 import asyncio
+import contextvars
 import copy
+import gc
 import inspect
 import multiprocessing
 import pickle
@@ -96,6 +98,31 @@ def test_the_duplicate_of_a_held_semaphore_holds_nothing(client, duplicate):
             assert lease.holds() and second.owner != lease.owner
 
 
+async def test_a_shallow_copy_shares_the_leases(world):
+    duplicate = copy.copy(lock := world.client().lock("box", ttl_ms=LONG_MS))
+    await lock.acquire()
+    await duplicate.release()
+    assert not await lock.locked()
+
+
+async def test_the_renewing_task_keeps_no_generator_of_a_request_alive(world):
+    lock, variable = world.client().lock("box", ttl_ms=300), contextvars.ContextVar("stream")
+
+    async def stream():
+        async with lock:
+            yield
+
+    async def request():
+        variable.set(stream())
+        await variable.get().__anext__()
+
+    await asyncio.create_task(request())
+    for ms in (200, 400, 600):
+        await world.at(ms)
+        gc.collect()
+    assert not await lock.locked()
+
+
 async def test_tasks_that_asyncio_does_not_name_are_told_apart(world, monkeypatch, caplog):
     """As under nest_asyncio on Python 3.14."""
     client = world.client()
@@ -154,8 +181,8 @@ asyncio.run(main())
 """, node, environment)
 
 
-def at_once(call, function, *texts):
-    """Makes the call in two threads, which wait for each other before the function's first line
+def at_once(calls, function, *texts):
+    """Makes the calls in two threads, which wait for each other before the function's first line
     that has one of the texts. Without the GIL, two threads can be there at once by themselves."""
     source, first = inspect.getsourcelines(function)
     line = first + next(number for number, one in enumerate(source) if any(map(one.count, texts)))
@@ -168,12 +195,12 @@ def at_once(call, function, *texts):
                 barrier.wait()
             return trace
 
-    def traced():
+    def traced(call):
         sys.settrace(trace)
         call()
 
     with ThreadPoolExecutor(2) as pool:
-        for future in [pool.submit(traced) for _ in range(2)]:
+        for future in [pool.submit(traced, call) for call in calls]:
             future.result()
     assert len(met) == 2
 
@@ -184,13 +211,33 @@ def test_two_releases_at_once_choose_two_leases(client, monkeypatch):
     monkeypatch.setattr(Acquisition, "release", lambda one: chosen.append(one) or release(one))
     for _ in range(2):
         semaphore.acquire()
-    at_once(semaphore.release, StandIns.choose, "is_chosen = True", "setdefault")
+    at_once(2 * [semaphore.release], StandIns.choose, "is_chosen = True", "setdefault")
     assert len(chosen) == len(set(chosen)) == 2 and client.count().count == 0
 
 
 def test_two_releases_of_one_lease_at_once_are_one(client):
     """A second one would report a loss, and could pass the owner on to two later locks."""
-    at_once(client.lock("box", ttl_ms=LONG_MS).acquire().release, Acquisition.release,
+    at_once(2 * [client.lock("box", ttl_ms=LONG_MS).acquire().release], Acquisition.release,
             "is_ending = True")
     with client.lock("box", ttl_ms=LONG_MS):
         assert client.lock("box", ttl_ms=LONG_MS).acquire(blocking=False) is False
+
+
+def in_new_thread(call):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(call).result()
+
+
+def test_a_release_that_loses_its_lease_to_another_at_once_ends_the_stand_in(client):
+    semaphore = client.semaphore("pool", limit=2, ttl_ms=LONG_MS)
+    first, _ = in_new_thread(semaphore.acquire), in_new_thread(semaphore.acquire)
+    at_once([first.release, semaphore.release], Acquisition.release, "is_ending = True")
+    assert client.count().count == 0
+
+
+def test_two_releases_of_a_covered_lease_at_once_end_one_stand_in(client):
+    semaphore = client.semaphore("pool", limit=3, ttl_ms=LONG_MS)
+    first, _, working = [in_new_thread(semaphore.acquire) for _ in range(3)]
+    in_new_thread(semaphore.release)
+    at_once(2 * [first.release], Acquisition.release, "is_covered = False")
+    assert working.holds() and client.describe("pool").used == 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import sys
 import warnings
 from typing import Any
 
@@ -54,6 +55,8 @@ class _Trial:
 @functools.cache
 def check_binding() -> None:
     """Warns if one of the ways to enter a block is not bound."""
+    if sys.is_finalizing():  # ``contextlib`` may then fail to import what it needs.
+        return
     trial = _Trial()
     with contextlib.suppress(StopIteration):
         trial.enter_in_four_ways().send(None)

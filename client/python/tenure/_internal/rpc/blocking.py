@@ -16,20 +16,27 @@ _P = ParamSpec("_P")
 _T = TypeVar("_T")
 _Result = TypeVar("_Result", covariant=True)
 
+MYPY = False  # mypy takes this name for True.
+if MYPY:
+    Method = Callable[Concatenate[Any, _P], _Result]
+else:
 
-class Method(Protocol[_P, _Result]):
-    """The type of a function in a class. Not every type checker binds a ``Callable`` to self."""
+    class Method(Protocol[_P, _Result]):
+        """The type of a function in a class, for checkers that bind no ``Callable`` to self."""
 
-    @overload
-    def __get__(
-        self, instance: None, owner: type, /
-    ) -> Callable[Concatenate[Any, _P], _Result]: ...
+        @overload
+        def __get__(
+            self, instance: None, owner: type, /
+        ) -> Callable[Concatenate[Any, _P], _Result]: ...
 
-    @overload
-    def __get__(self, instance: object, owner: type | None = None, /) -> Callable[_P, _Result]: ...
+        @overload
+        def __get__(self, instance: object, owner: Any = None, /) -> Callable[_P, _Result]: ...
 
-    def __call__(self, *arguments: _P.args, **options: _P.kwargs) -> _Result:
-        """pyright compares this, and not ``__get__``, with the method of a program's protocol."""
+        def __get__(self, instance: object, owner: Any = None, /) -> Any: ...
+
+        def __call__(self, *arguments: Any, **options: Any) -> _Result:
+            """pyright compares this with the method of a program's protocol."""
+            ...
 
 
 def blocking(verb: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _T]]) -> Method[_P, _T]:

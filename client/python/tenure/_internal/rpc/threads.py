@@ -40,6 +40,16 @@ def run(work: Coroutine[Any, Any, _T]) -> _T:
     raise AssertionError("a blocking call was suspended")
 
 
+def new_thread(target: Callable[[], object], name: str) -> threading.Thread:
+    """A daemon thread with an empty context. Without the GIL it would inherit its starter's, and
+    keep that request's objects alive, such as a generator that holds a lock until it is collected.
+    """
+    if sys.version_info >= (3, 14):
+        context = contextvars.Context()
+        return threading.Thread(target=target, name=name, daemon=True, context=context)
+    return threading.Thread(target=target, name=name, daemon=True)
+
+
 def start_thread(thread: threading.Thread) -> None:
     """Raises UnavailableError if there is no thread left, or the interpreter is exiting.
 
@@ -49,9 +59,7 @@ def start_thread(thread: threading.Thread) -> None:
     if sys.is_finalizing():  # Thread.start would wait for ever.
         raise UnavailableError(f"{failure}: the interpreter is exiting")
     try:
-        # Without the GIL a thread inherits its starter's context. It would then keep that request's
-        # objects alive, such as a generator that holds a lock until it is collected.
-        wait_in_process(contextvars.Context().run, thread.start)
+        wait_in_process(thread.start)
     except RuntimeError as error:
         if error.__context__ is not None and error.__context__ is not handled:
             raise error.__context__ from None
@@ -73,7 +81,7 @@ def start_worker(work: Work, name: str, on_end: Callable[[], None] | None) -> th
             if on_end is not None:
                 on_end()
 
-    thread = threading.Thread(target=run_work, name=name, daemon=True)
+    thread = new_thread(run_work, name)
     start_thread(thread)
     return thread
 
