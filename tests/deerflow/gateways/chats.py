@@ -91,3 +91,15 @@ class Model(Server):
                   "finish_reason": "tool_calls" if "tool_calls" in message else "stop"}
         return {"id": uuid.uuid4().hex, "object": "chat.completion", "created": 0,
                 "model": "mock", "choices": [choice]}
+
+
+def long_turns(gateways):
+    return [turn.begun() for turn in [Turn(gateway, commands=None) for gateway in gateways]]
+
+
+def ended_turns(gateways):
+    """They end together, so that no sandbox is reaped as idle while the next one starts."""
+    turns = long_turns(gateways)
+    for turn in turns:
+        turn.is_ending.set()
+    return [turn.served() for turn in turns]

@@ -130,7 +130,8 @@ class Fleet(contextlib.ExitStack):
     def print_logs(self):
         for gateway in self.gateways:
             lines = [line[:300] for line in gateway.log_path.read_text().splitlines()
-                     if re.search("sandbox|tenure|error", line, re.IGNORECASE)]
+                     if re.search("sandbox|tenure|error", line, re.IGNORECASE)
+                     and not re.search("Found|reconciliation complete|list_running", line)]
             print(f"--- {gateway.name}", *lines[-60:], sep="\n")
 
     def wait_reaped(self, running=None):

@@ -10,7 +10,7 @@ import tarfile
 
 import pytest
 
-from chats import Turn
+from chats import Turn, ended_turns
 from gateway_fleet import HERE, Fleet
 from harness import wait_until
 from manual_pages import temporary_folder
@@ -59,8 +59,8 @@ def test_containers_outlive_their_gateways_and_are_reaped(image):
     with Fleet(Plugin, image=image, mounts=mounts) as fleet:
         fleet.callback(fleet.print_logs)
         stopped, killed, survivor = fleet.start().gateways
-        moving, idle, orphan = (Turn(one).served() for one in (stopped, stopped, killed))
-        assert running() == {moving.sandbox, idle.sandbox, orphan.sandbox}
+        moving, idle, orphan, other = ended_turns([stopped, stopped, killed, survivor])
+        assert running() == {moving.sandbox, idle.sandbox, orphan.sandbox, other.sandbox}
         killed.kill()
         turn = Turn(survivor, moving.thread, commands=None).begun()
         stopped.stop()

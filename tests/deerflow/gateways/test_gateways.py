@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from chats import Turn
+from chats import Turn, ended_turns, long_turns
 from gateway_fleet import RENEWAL_S, TTL_S, Fleet
 from ways import NetworkPort, Plugin, Redis, RedisPort, Replicas
 
@@ -30,10 +30,6 @@ def fleet(started):
             gateway.start().wait_healthy()
 
 
-def long_turns(gateways):
-    return [turn.begun() for turn in [Turn(gateway, commands=None) for gateway in gateways]]
-
-
 def test_gateways_name_their_store_before_their_first_turn(fleet):
     for gateway in fleet.gateways:
         assert ("sandbox ownership is in Tenure" in gateway.log()) == fleet.way.has_plugin
@@ -41,7 +37,7 @@ def test_gateways_name_their_store_before_their_first_turn(fleet):
 
 def test_killed_leader(fleet):
     turns = dict(zip(fleet.gateways, long_turns(fleet.gateways)))
-    warm = [Turn(gateway).served() for gateway in fleet.gateways]
+    warm = ended_turns(fleet.gateways)
     turns.pop(fleet.way.kill_leader(fleet.gateways), None)
     for old, gateway in zip(warm, reversed(turns)):
         assert Turn(gateway, old.thread).served().sandbox == old.sandbox
@@ -54,7 +50,7 @@ def test_killed_gateway(fleet):
     """One of its users returns at another gateway, and stays while the rest are adopted."""
     victim, *survivors = fleet.gateways
     doomed, *turns = long_turns(fleet.gateways)
-    returning, idle = Turn(victim).served(), Turn(victim).served()
+    returning, idle = ended_turns([victim, victim])
     victim.kill()
     turns.append(Turn(survivors[0], returning.thread, commands=None).begun())
     assert turns[-1].sandbox == returning.sandbox
@@ -68,7 +64,7 @@ def test_rolling_restart(fleet):
     """A user moves on just before its gateway stops. That gateway has not renewed since, and so
     still counts the sandbox among those that it must tear down."""
     for number, gateway in enumerate(fleet.gateways, 1):
-        moving, idle = Turn(gateway).served(), Turn(gateway).served()
+        moving, idle = ended_turns([gateway, gateway])
         turn = Turn(fleet.gateways[number % 3], moving.thread, commands=None).begun()
         gateway.stop()
         assert fleet.provisioner.stopped_by.get(idle.sandbox) == gateway.name
