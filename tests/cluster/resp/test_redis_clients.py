@@ -241,7 +241,7 @@ def case_manual_redis():
     available(["redis-py"])
     count = follow_tour("docs/redis.md", "build/locks")
     with open(os.path.join(ROOT, "docs/redis.md"), encoding="utf-8") as page:
-        program = re.search(r"```python\n(.*?)```", page.read(), re.DOTALL)[1]
+        program = re.search(r"```python\n([^`]*TENURE.TOKEN[^`]*)```", page.read())[1]
     with redis_cluster(1) as cluster:
         port = cluster.nodes[0].redis_port
         await_port(port)

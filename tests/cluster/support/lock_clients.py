@@ -2,24 +2,36 @@
 
 A process reads lines `VERB KEY VALUE TTL_MS`, calls its library, and prints `true`, `false`, a
 number, or `error TEXT`. `false` is the library's way to say "held" or "not yours". If the
-variable SENTINELS lists ports, the process finds its server through them.
+variable SENTINELS lists ports, the process finds its server through them. Where a library draws
+its own values, VALUE only names the lock within the process.
 """
 import functools
 import importlib.util
 import json
 import os
+import pathlib
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 
 from harness import Skip, check
-from redis_port import Error
+from redis_port import Error, install
 
-FOLDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "redis_clients")
+FOLDER = pathlib.Path(__file__).resolve().with_name("redis_clients")
 NAMES = ("redis-py", "Laravel", "older redsync", "older redislock", "newer redsync",
          "newer redislock")
 WRAPPERS = ("django-redis", "Predis")  # redis-py's lock and Laravel's, in other surroundings
+# The libraries that come from their language's registry, at the versions pinned in FOLDER.
+LIBRARIES = {
+    "python": ("newer redis-py", "redis-py asyncio", "valkey-py", "coredis", "newer django-redis",
+               "pottery", "redlock-py", "aioredlock", "celery-once", "celery-singleton"),
+    "node": ("ioredis", "iovalkey", "node-redis", "valkey-glide", "redlock 4", "redlock 5",
+             "@sesamecare-oss/redlock", "redis-semaphore"),
+    "java": ("Jedis", "Lettuce", "Spring Integration", "ShedLock", "ShedLock safeUpdate"),
+    "go": ("newer redsync", "newer redislock", "rueidislock")}
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]  # for a quick start
 
 
 def go(*arguments):
@@ -43,21 +55,67 @@ def go_program(age):
     return program
 
 
+def need(*programs):
+    for program in programs:
+        if not shutil.which(program):
+            raise Skip(f"no {program}; `scripts/setup --all` installs it")
+
+
+@functools.cache
+def python_with_libraries():
+    if not importlib.util.find_spec("ensurepip"):
+        raise Skip("Python has no venv; `scripts/setup --all` installs it")
+    pip = ["venv/bin/python", "-m", "pip", "install", "--no-deps", "-r", "requirements.txt"]
+    return install("python", ([], [sys.executable, "-m", "venv", "--clear", "venv"]),
+                   ([FOLDER / "requirements.txt"], pip)) / "venv/bin/python"
+
+
+@functools.cache
+def node_folder():
+    """Node.js looks for modules beside the program, so the driver is copied there."""
+    need("node", "npm")
+    if int(subprocess.check_output(["node", "-p", "parseInt(process.versions.node)"])) < 20:
+        raise Skip("ioredis and node-redis need Node.js 20 or later")
+    return install("node", ([FOLDER / "package.json", FOLDER / "package-lock.json"],
+                            ["npm", "ci", "--ignore-scripts", "--no-audit"]),
+                   ([FOLDER / "locks.mjs"], ["node", "--check", "locks.mjs"]))
+
+
+@functools.cache
+def java_with_libraries():
+    need("mvn", "javac")
+    fetch = ["mvn", "--batch-mode", "--quiet", "-Dmdep.outputFile=classpath",
+             "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"]
+    # The jars' manifests and annotations name what is not there, hence the two exceptions.
+    javac = 'javac -Xlint:all,-path,-classfile -Werror -proc:none -cp "$(cat classpath)" Locks.java'
+    folder = install("java", ([FOLDER / "pom.xml"], fetch),
+                     ([FOLDER / "Locks.java"], ["sh", "-c", javac]))
+    return [*JAVA, "-cp", f"{folder}:{(folder / 'classpath').read_text()}"]
+
+
 @functools.cache
 def command_of(name):
+    if name in LIBRARIES["python"]:
+        return [python_with_libraries(), FOLDER / "locks.py", name]
+    if name in LIBRARIES["node"]:
+        return ["node", node_folder() / "locks.mjs", name]
+    if name in (*LIBRARIES["java"], "Redisson"):
+        return [*java_with_libraries(), "Locks", name]
+    if name.startswith("rueidislock"):
+        return [go_program("newer"), name]
     if name == "redis-py":
         if not importlib.util.find_spec("redis"):
             raise Skip("no redis-py; `scripts/setup` installs it")
-        return [sys.executable, "-B", os.path.join(FOLDER, "locks.py")]
+        return [sys.executable, FOLDER / "locks.py", name]
     if name == "django-redis":
         if not importlib.util.find_spec("django_redis"):
             raise Skip("no django-redis; `scripts/setup --all` installs it")
-        return [*command_of("redis-py"), "django"]
+        return [sys.executable, FOLDER / "locks.py", name]
     if name == "redis-rb":
         if not shutil.which("ruby") or subprocess.run(
                 ["ruby", "-rredis", "-e", ""], capture_output=True, check=False).returncode:
             raise Skip("no Ruby with redis-rb; `scripts/setup --all` installs them")
-        return ["ruby", os.path.join(FOLDER, "locks.rb")]
+        return ["ruby", FOLDER / "locks.rb"]
     if name in ("Laravel", "Predis"):
         driver = "predis" if name == "Predis" else "phpredis"
         has_driver = ("stream_resolve_include_path('Predis/autoload.php')" if name == "Predis"
@@ -67,7 +125,7 @@ def command_of(name):
                  "stream_resolve_include_path('Illuminate/Redis/autoload.php')));")
         if not shutil.which("php") or subprocess.run(["php", "-r", probe], check=False).returncode:
             raise Skip(f"no PHP with Laravel and {driver}; `scripts/setup --all` installs them")
-        return ["php", os.path.join(FOLDER, "locks.php"), driver]
+        return ["php", FOLDER / "locks.php", driver]
     age, library = name.split()
     return [go_program(age), library]
 
@@ -93,11 +151,12 @@ class LockClient:
     def __init__(self, name, port, password=None, resends=True, sentinels=()):
         self.name = name
         url = f"redis://{f':{password}@' if password else ''}127.0.0.1:{port}/1"
-        if not resends and re.match("older|newer", name):
+        if not resends and re.search("redsync|redislock", name):
             url += "?max_retries=-1"
         ports = ",".join(map(str, sentinels))
+        self.log = tempfile.TemporaryFile("w+", errors="replace")  # a pipe would fill up
         self.process = subprocess.Popen([*command_of(name), url], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                                        stdout=subprocess.PIPE, stderr=self.log, text=True,
                                         env={**os.environ, "SENTINELS": ports})
 
     def __enter__(self):
@@ -106,11 +165,13 @@ class LockClient:
     def __exit__(self, *_):
         self.process.kill()
         self.process.communicate()
+        self.log.close()
 
     def ask(self, verb, key, value, ttl_ms=600_000):
         """True, False, a number or an Error."""
         print(verb, key, value, ttl_ms, file=self.process.stdin, flush=True)
         line = self.process.stdout.readline().strip()
         if not line:
-            check(False, f"{self.name} ended at {verb}: {self.process.stderr.read()}")
+            self.log.seek(0)
+            check(False, f"{self.name} ended at {verb}: {self.log.read()}")
         return Error(line.removeprefix("error ")) if line.startswith("error ") else json.loads(line)

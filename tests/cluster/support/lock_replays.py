@@ -1,4 +1,4 @@
-"""Lock clients that neither Debian nor the Go modules have, as the commands that they send.
+"""Lock clients for .NET and from Ruby's gems, as the commands that they send.
 
 The commands and their order were read from each client's source. The scripts are written for this
 file: they make the same calls and give the same replies as the client's own.
@@ -15,8 +15,6 @@ PEXPIRE = "redis.call('pexpire', KEYS[1], ARGV[2])"
 DEL = "redis.call('del', KEYS[1])"
 
 LIBRARY = [("CLIENT", "SETINFO", "LIB-NAME", "replay"), ("CLIENT", "SETINFO", "LIB-VER", "1.0")]
-IOREDIS = [*LIBRARY, ("INFO",)]
-LETTUCE = [("HELLO", 3), *LIBRARY, ("CLIENT", "MAINT_NOTIFICATIONS", "on")]
 STACK_EXCHANGE = [
     ("HELLO", 3), ("CLIENT", "SETNAME", "host(SE.Redis)"), *LIBRARY, ("CLIENT", "ID"),
     ("CONFIG", "GET", "replica-read-only"), ("CONFIG", "GET", "databases"), ("SENTINEL", "MASTERS"),
@@ -30,17 +28,14 @@ def command(*words):
     return lambda wire, lock: wire.ask(*(lock.get(word, word) for word in words))
 
 
-def script(text, *more, send="EVALSHA"):
-    """A step that sends the digest, and on NOSCRIPT the text by EVAL or, if `send` is LOAD, by
-    SCRIPT LOAD. If `send` is EVAL, it sends only the text."""
+def script(text, *more):
+    """A step that sends the digest, and on NOSCRIPT loads the text."""
     def step(wire, lock):
         rest = [1, *(lock.get(word, word) for word in ("KEY", "VALUE", *more))]
         digest = hashlib.sha1(text.encode()).hexdigest()
-        reply = Error("NOSCRIPT") if send == "EVAL" else wire.ask("EVALSHA", digest, *rest)
+        reply = wire.ask("EVALSHA", digest, *rest)
         if not is_error(reply, "NOSCRIPT"):
             return reply
-        if send != "LOAD":
-            return wire.ask("EVAL", text, *rest)
         check(wire.ask("SCRIPT", "LOAD", text) == digest.encode(), "SCRIPT LOAD")
         return wire.ask("EVALSHA", digest, *rest)
     return step
@@ -48,11 +43,6 @@ def script(text, *more, send="EVALSHA"):
 
 def if_mine(action, otherwise="0"):
     return f"if {MINE} then return {action} end return {otherwise}"
-
-
-def for_each_key(condition, action):
-    body = f"if {condition} then {action} done = done + 1 end".replace("KEYS[1]", "key")
-    return f"local done = 0 for _, key in ipairs(KEYS) do {body} end return done"
 
 
 def watched(*words):
@@ -67,41 +57,15 @@ def watched(*words):
 
 SET_NX = command("SET", "KEY", "VALUE", "PX", "MS", "NX")
 REDLOCK_RB = script(f"if ({FREE} and ARGV[3] == 'yes') or {MINE} then return {PUT} end",
-                    "MS", "yes", send="LOAD")
-AIOREDLOCK = script(f"if {FREE} or {MINE} then return {PUT} end return redis.error_reply('ERROR')",
-                    "MS", send="LOAD")
+                    "MS", "yes")
+RELEASE = script(if_mine(DEL))
 
-
-def plain(send):
-    """The steps of a client that acquires by SET NX, and has the two usual scripts."""
-    return SET_NX, script(if_mine(PEXPIRE), "MS", send=send), script(if_mine(DEL), send=send)
-
-
-# For each client: its handshake, and its steps to acquire, renew and release. A client without a
-# renewal has None. A name in brackets is a second way of one client.
+# For each client: its handshake, and its steps to acquire, renew and release.
 REPLAYS = {
-    "celery-once": (LIBRARY, SET_NX, None, command("DEL", "KEY")),
-    "ShedLock": (LETTUCE, SET_NX, command("SET", "KEY", "VALUE", "PX", "MS", "XX"),
-                 command("DEL", "KEY")),
-    "ShedLock (safeUpdate)": (LETTUCE, *plain("EVAL")),
-    "node-redlock": (IOREDIS, script(for_each_key(FREE, PUT), "MS"),
-                     script(for_each_key(MINE, PUT), "MS"),
-                     script(for_each_key(MINE, "redis.pcall('del', KEYS[1])"))),
-    "redlock-rb": ([("HELLO", 3)], REDLOCK_RB, REDLOCK_RB, script(if_mine(DEL), send="LOAD")),
-    "aioredlock": ([], AIOREDLOCK, AIOREDLOCK, script(
-        f"if {FREE} then return redis.status_reply('OK') end "
-        + if_mine(DEL, "redis.error_reply('ERROR')"), send="LOAD")),
-    "redis-semaphore": (IOREDIS, *plain("EVALSHA")),
-    "pottery": (LIBRARY, *plain("LOAD")),
-    "redlock-py": (LIBRARY, SET_NX, None, script(if_mine(DEL), send="EVAL")),
-    "Spring": (LETTUCE, script(
-        f"if {MINE} then {PEXPIRE} elseif {FREE} then {PUT} else return false end return true",
-        "MS"), script(if_mine(f"{PEXPIRE} == 1", "false"), "MS"),
-        script(if_mine("redis.call('UNLINK', KEYS[1]) == 1", "false"))),
+    "redlock-rb": ([("HELLO", 3)], REDLOCK_RB, REDLOCK_RB, RELEASE),
     "RedLock.net": (STACK_EXCHANGE, SET_NX, script(
-        f"if {FREE} then return {PUT} and 1 or 0 end " + if_mine(PEXPIRE, "-1"), "MS", send="LOAD"),
-        script(if_mine(DEL), send="LOAD")),
-    "DistributedLock": (STACK_EXCHANGE, *plain("LOAD")),
+        f"if {FREE} then return {PUT} and 1 or 0 end " + if_mine(PEXPIRE, "-1"), "MS"), RELEASE),
+    "DistributedLock": (STACK_EXCHANGE, SET_NX, script(if_mine(PEXPIRE), "MS"), RELEASE),
     "StackExchange.Redis": (STACK_EXCHANGE, command("SET", "KEY", "VALUE", "EX", "SECONDS", "NX"),
                             watched("EXPIRE", "KEY", "SECONDS"), watched("UNLINK", "KEY")),
 }
@@ -124,7 +88,7 @@ def shake_hands(wire, handshake):
 def replay(name, port):
     """Two holders in turn. Returns each step's reply, with the key's value and minutes after it."""
     handshake, acquire, renew, release = REPLAYS[name]
-    key = f"{name}\n{'k' * 600}".encode()  # celery-once puts a task's arguments into its key
+    key = name.encode()
     steps = [(acquire, b"a", 10), (acquire, b"b", 20), (renew, b"a", 30), (release, b"a", 1),
              (acquire, b"b", 20), (renew, b"a", 30), (release, b"a", 1), (release, b"b", 1)]
     with Wire(port) as wire:
@@ -132,7 +96,7 @@ def replay(name, port):
         story = []
         for step, value, minutes in steps:
             lock = {"KEY": key, "VALUE": value, "MS": minutes * 60_000, "SECONDS": minutes * 60}
-            reply = step and step(wire, lock)
+            reply = step(wire, lock)
             story.append((type(reply), reply, wire.ask("GET", key),
                           round(wire.ask("PTTL", key) / 60_000)))
     return greeted, story
@@ -140,10 +104,10 @@ def replay(name, port):
 
 def compare_replays(real_port, our_port):
     """Returns the number of clients, all of which see on Tenure what they see on Redis."""
-    for name, (_, _, renew, _) in REPLAYS.items():
+    for name in REPLAYS:
         wanted, got = replay(name, real_port), replay(name, our_port)
         check(got == wanted, f"{name}: {got}, but on Redis {wanted}")
         states = [step[2:] for step in got[1][:5]]
-        check(states == [(b"a", 10), (b"a", 10), (b"a", 30 if renew else 10), (None, 0),
-                         (b"b", 20)], f"{name} does not lock: {got}")
-    return sum("(" not in name for name in REPLAYS)
+        check(states == [(b"a", 10), (b"a", 10), (b"a", 30), (None, 0), (b"b", 20)],
+              f"{name} does not lock: {got}")
+    return len(REPLAYS)

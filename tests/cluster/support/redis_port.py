@@ -1,15 +1,20 @@
 """For tests of the Redis port: clusters that have it, a real Redis beside them, and a client that
 shows replies as they are on the wire."""
 import contextlib
+import fcntl
 import os
+import pathlib
+import re
+import shutil
 import socket
 import subprocess
 import tempfile
 
-from harness import Cluster, Skip, free_port, wait_until
+from harness import Cluster, Skip, check, free_port, wait_until
 
-REDIS_SERVER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..", "build",
-                            "servers", "usr", "bin", "redis-server")
+BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
+REDIS_SERVER = str(BUILD / "servers/usr/bin/redis-server")
+CURRENT_REDIS = "redis-server=8.8"  # of conda-forge
 
 
 class Status(str):
@@ -112,10 +117,49 @@ def await_port(port):
         wait_until(lambda: wire.ask("EXISTS", "nothing") == 0, "the Redis port serves")
 
 
+def install(name, *steps):
+    """Returns build/redis-clients/NAME. Each step is (files, command): the files are copied there,
+    and the command runs there, unless both and all earlier steps are as they were last time."""
+    target = BUILD / "redis-clients" / name
+    target.mkdir(parents=True, exist_ok=True)
+    with open(target / "installing", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        inputs = b""
+        for number, (files, command) in enumerate(steps):
+            inputs += b"".join([repr(command).encode(), *(file.read_bytes() for file in files)])
+            stamp = target / f"step-{number}"
+            if stamp.exists() and stamp.read_bytes() == inputs:
+                continue
+            stamp.unlink(missing_ok=True)
+            for file in files:
+                shutil.copy(file, target)
+            done = subprocess.run(command, cwd=target, capture_output=True, text=True, check=False)
+            check(done.returncode == 0, f"{command}: {done.stdout[-3000:]}{done.stderr[-3000:]}")
+            stamp.write_bytes(inputs)
+    return target
+
+
+def version_of(server):
+    said = subprocess.run([server, "--version"], capture_output=True, text=True, check=False).stdout
+    return re.search(r"v=([\d.]+)|$", said)[1] or "0"
+
+
+def current_server():
+    """The program of a Redis or Valkey 8 or later if one can be had, and else Debian's."""
+    for server in filter(None, map(shutil.which, ("redis-server", "valkey-server"))):
+        if int(version_of(server).split(".")[0]) >= 8:
+            return server
+    if not shutil.which("micromamba"):
+        return REDIS_SERVER
+    create = ["micromamba", "create", "--yes", "--prefix", "./prefix", "--override-channels",
+              "--channel", "conda-forge", CURRENT_REDIS]
+    return str(install("server", ([], create)) / "prefix/bin/redis-server")
+
+
 @contextlib.contextmanager
-def redis_server(*options):
+def redis_server(*options, program=REDIS_SERVER):
     """The port of a real Redis that stores nothing."""
-    if not os.access(REDIS_SERVER, os.X_OK):
+    if not os.access(program, os.X_OK):
         raise Skip("no redis-server in build/servers; `scripts/setup --all` unpacks it")
     port = free_port()
 
@@ -125,7 +169,7 @@ def redis_server(*options):
         return None
 
     with tempfile.TemporaryDirectory() as folder, subprocess.Popen(
-            [REDIS_SERVER, "--bind", "127.0.0.1", "--port", str(port), "--save", "",
+            [program, "--bind", "127.0.0.1", "--port", str(port), "--save", "",
              "--dir", folder, *options], stdout=subprocess.DEVNULL) as process:
         try:
             wait_until(answers, "Redis answers")

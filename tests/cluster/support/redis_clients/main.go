@@ -1,4 +1,4 @@
-// Locks with redsync or redislock, as ../lock_clients.py tells it to: `locks LIBRARY URL`.
+// Locks with a Go library, as ../lock_clients.py tells it to: `locks LIBRARY URL`.
 package main
 
 import (
@@ -27,6 +27,7 @@ type verbs map[string]func(context.Context, order) (bool, error)
 
 var (
 	client    *redis.Client
+	sentinels []string
 	libraries = map[string]verbs{"redsync": redsyncVerbs, "redislock": redislockVerbs}
 	obtained  = map[string]*redislock.Lock{}
 )
@@ -73,7 +74,7 @@ func obtain(ctx context.Context, o order, metadata string) (bool, error) {
 	options := &redislock.Options{Token: o.value, Metadata: metadata}
 	lock, err := redislock.Obtain(ctx, client, o.key, o.ttl, options)
 	if err == nil {
-		obtained[o.value] = lock
+		obtained[o.key+o.value] = lock
 	}
 	return unlessRefused(err)
 }
@@ -86,14 +87,14 @@ var redislockVerbs = verbs{
 		return obtain(ctx, o, "metadata")
 	},
 	"extend": func(ctx context.Context, o order) (bool, error) {
-		return unlessRefused(obtained[o.value].Refresh(ctx, o.ttl, nil))
+		return unlessRefused(obtained[o.key+o.value].Refresh(ctx, o.ttl, nil))
 	},
 	"owned": func(ctx context.Context, o order) (bool, error) {
-		left, err := obtained[o.value].TTL(ctx)
+		left, err := obtained[o.key+o.value].TTL(ctx)
 		return left > 0, err
 	},
 	"release": func(ctx context.Context, o order) (bool, error) {
-		return unlessRefused(obtained[o.value].Release(ctx))
+		return unlessRefused(obtained[o.key+o.value].Release(ctx))
 	},
 }
 
@@ -123,8 +124,8 @@ func main() {
 	}
 	client = redis.NewClient(options)
 	if ports := os.Getenv("SENTINELS"); ports != "" {
-		addresses := strings.Split("127.0.0.1:"+strings.ReplaceAll(ports, ",", ",127.0.0.1:"), ",")
-		failover := redis.FailoverOptions{MasterName: "any-name", SentinelAddrs: addresses,
+		sentinels = strings.Split("127.0.0.1:"+strings.ReplaceAll(ports, ",", ",127.0.0.1:"), ",")
+		failover := redis.FailoverOptions{MasterName: "any-name", SentinelAddrs: sentinels,
 			Password: options.Password, DB: options.DB}
 		// One library gives the sentinels the password, and the other gives them none.
 		if os.Args[1] == "redsync" {
