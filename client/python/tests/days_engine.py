@@ -31,6 +31,17 @@ class Engine:
     def __init__(self, world, rng):
         self.world, self.rng, self.backend = world, rng, MemoryBackend()
         self.records, self.fleets, self.broken = {}, [], []
+        self.shares_machine, self.creates = rng.random() < 0.5, 0
+
+    async def work(self, length_s):
+        """On one machine, a create gets only its share of the time."""
+        self.creates += 1
+        try:
+            while length_s > 0:
+                await asyncio.sleep(0.25)
+                length_s -= 0.25 / (self.creates if self.shares_machine else 1)
+        finally:
+            self.creates -= 1
 
     def of(self, fleet):
         return [one for one in self.backend.instances.values()
@@ -62,6 +73,7 @@ class Gateway:
     def __init__(self, fleet, config):
         self.fleet, self.engine, self.rng, self.world = fleet, fleet.engine, fleet.rng, fleet.world
         self.config, self.is_killed = config, False
+        self.shares_machine = self.engine.shares_machine
         self.pool = AsyncPool(self, config, socket_path=fleet.node.socket_path)
         self.requests = set()
         self.evictions_due = 0  # one for each acquire that has found this gateway full
@@ -82,6 +94,7 @@ class Gateway:
     async def create(self, sandbox_id, identity):
         engine, fleet = self.engine, self.fleet
         await asyncio.sleep(self.rng.choice([0, fleet.create_s]))
+        await engine.work(fleet.work_s)
         await self.reach()
         created = await engine.backend.create(sandbox_id, identity)
         ready_ms = self.world.ms + self.rng.choice([0, 0, 500])

@@ -6,6 +6,7 @@ import math
 
 from days_engine import SHARED_USER, Gateway
 
+from tenure import TenureError
 from tenure.sandbox import Config
 
 CHOICES = {
@@ -37,6 +38,7 @@ class Fleet:
         self.config = Config(**{**drawn, "fleet": drawn["fleet"] and f"{drawn['fleet']}-{name}"})
         self.capacities = self.rng.choice([[drawn["capacity"]]] * 3 + [CHOICES["capacity"]])
         self.create_s = self.rng.choice([0, 1, 6])
+        self.work_s = 0  # of a create, which others may slow down
         self.list_s = self.rng.choice([0, 0, 0, 3])
         self.blocking_share = self.rng.choice([0, 0, 0.15])  # of the turns
         self.pairs = [(f"{name}-{user}", str(thread))
@@ -152,6 +154,49 @@ class Fleet:
         await asyncio.gather(*(task for gateway in self.gateways for task in gateway.requests))
         await self.check_adoption()
         await self.check_renewals()
+        await self.stop()
+
+    async def start_anew(self, size, **settings):
+        """For the checks after the day, which have the engine and the loop for themselves."""
+        limits = dict.fromkeys(("capacity", "fleet_capacity", "user_capacity", "idle_timeout_ms"))
+        self.config = dataclasses.replace(self.config, **{**limits, **settings})
+        self.size, self.capacities, self.create_s = size, [self.config.capacity], 0
+        await self.start()
+
+    async def try_turn(self, gateway, user, thread):
+        try:
+            await (await gateway.pool.acquire(user, thread)).release()
+        except TenureError:
+            return False
+        return True
+
+    async def check_crowd(self):
+        """On one machine 20 of these creates fit into the total, and a quarter of those must be
+        served. Elsewhere all fit, and all must be."""
+        await self.start_anew(1, total_timeout_ms=30_000, backend_timeout_ms=120_000)
+        self.work_s = 1.5 if self.engine.shares_machine else self.rng.choice([5, 20])
+        self.is_stopping = True  # The sandbox of an acquire that has timed out is stopped.
+        served = sum(await asyncio.gather(*(
+            self.try_turn(self.gateways[0], f"crowd-{number}", "0") for number in range(40))))
+        self.engine.check(served >= (5 if self.engine.shares_machine else 40),
+                          f"only {served} turns of a crowd were served")
+        self.work_s = 0
+        await self.pause(120_000)
+        await self.stop()
+
+    async def check_orphan_at_limit(self):
+        """The survivor has no room for the orphan, which has its user's only slot."""
+        config, user = self.config, self.pairs[0][0]
+        wait_ms = config.grace_ms + 5000 + 2 * self.list_s * 1000
+        await self.start_anew(2, capacity=1, user_capacity=1, acquire_timeout_ms=wait_ms,
+                              total_timeout_ms=None)
+        victim, survivor = self.gateways
+        assert await self.try_turn(victim, user, "0")
+        assert await self.try_turn(survivor, "other", "0")
+        await victim.kill()
+        await self.pause(config.ttl_ms)
+        self.engine.check(await self.try_turn(survivor, user, "1"),
+                          "an orphan keeps its user at the limit after its grace")
         await self.stop()
 
     async def check_adoption(self):

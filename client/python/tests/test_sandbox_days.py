@@ -35,5 +35,6 @@ async def test_the_pools_keep_every_promise_through_a_day(world, seed, monkeypat
         fleets.append(Fleet("green", engine, world.add_node(), size=1))
     print(*(fleet.config for fleet in fleets), sep="\n")
     await asyncio.gather(*(fleet.live() for fleet in fleets))
+    await (fleets[0].check_crowd() if seed % 2 else fleets[0].check_orphan_at_limit())
     assert not engine.broken, "\n".join(engine.broken)
     assert all(fleet.served for fleet in fleets)

@@ -81,6 +81,11 @@ class Adoption:
                 chosen.append(one)
         return chosen
 
+    def may_be_free(self, sandbox_id: str) -> bool:
+        """True for an observed orphan, unless its grace is known to go on."""
+        orphan = self._orphans.get(sandbox_id)
+        return orphan is not None and not (orphan.is_exact and now_ns() < orphan.free_ns)
+
     def note_grace(self, sandbox_id: str, end_ns: int) -> None:
         """Stores what the node has said in refusing a claim."""
         if (orphan := self._orphans.get(sandbox_id)) is not None:

@@ -5,7 +5,8 @@ waiting. They do so for at most the default total, because an overload may never
 no throttle holds the acquire up.
 
 A ``total_timeout_ms`` that the program has set never moves. The pool cannot know how long a create
-will take, so the throttles then get only the time that the other timeouts leave over.
+will take, so the throttles then get only the time that the other timeouts leave over. That does not
+hold where creates share a machine: all at once would all finish late, so the queue serves more.
 """
 
 from __future__ import annotations
@@ -51,13 +52,14 @@ class Delay:
 class Budget:
     """The deadlines of an acquire that begins now."""
 
-    def __init__(self, config: Config, delay: Delay) -> None:
+    def __init__(self, config: Config, delay: Delay, shares_machine: bool) -> None:
         steps_ms = config.acquire_timeout_ms + config.backend_timeout_ms + config.ready_timeout_ms
         self.began_ns = now_ns()
         self.total_ms = config.total_timeout_ms or steps_ms
         self._wait_ns = config.acquire_timeout_ms * NS_PER_MS
         self._is_fixed = config.total_timeout_ms is not None
-        spare_ms = max(self.total_ms - steps_ms, 0) if self._is_fixed else steps_ms
+        is_hurried = self._is_fixed and not shares_machine
+        spare_ms = max(self.total_ms - steps_ms, 0) if is_hurried else self.total_ms
         self._spare_ns = spare_ms * NS_PER_MS
         self._delay = delay
         self._earlier_delay_ns = delay.read_ns()
