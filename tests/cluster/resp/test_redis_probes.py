@@ -27,8 +27,10 @@ def case_redis_probes():
                 check(count_errors(node) == before, f"{probe} counts as an error")
             said = wire.ask("EVAL", "redis.call('hincrby', KEYS[1], 'a', 1)", 1, "lock")
             check(is_error(said, "INVALID") and "Tenure" in said, f"Redisson gets: {said}")
-            wire.ask("HSET", "lock", "a", 1)
-            check(count_errors(node) == before + 2, "a refusal does not count as an error")
+            for words in (["HSET", "lock", "a", 1], ["CLIENT", "SETNAME", "a b"],
+                          ["SENTINEL", "FAILOVER", "mymaster"]):
+                wire.ask(*words)
+            check(count_errors(node) == before + 4, "a failure does not count as an error")
 
 
 @pytest.mark.quick

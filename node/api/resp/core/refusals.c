@@ -20,9 +20,13 @@ static bool is_probe(const char *command)
 
 bool resp_refusals_answers_probe(const char *command, struct slice reply)
 {
-    /* These two are offered, and clients probe for their subcommands. */
-    bool has_probes = strcmp(command, "client") == 0 || strcmp(command, "sentinel") == 0;
-    return (has_probes || is_probe(command)) && slice_starts_with(reply, slice_text("-ERR "));
+    if (strcmp(command, "client") == 0) {
+        return slice_starts_with(reply, slice_text("-ERR unknown subcommand"));
+    }
+    if (strcmp(command, "sentinel") == 0) { /* StackExchange.Redis asks whether it is a sentinel */
+        return slice_starts_with(reply, slice_text("-ERR after CONFIG"));
+    }
+    return is_probe(command) && slice_starts_with(reply, slice_text("-ERR "));
 }
 
 void resp_refusals_name(struct slice name, char out_name[RESP_NAME_LEN])
