@@ -326,6 +326,19 @@ def case_manual_redis_sentinel(language):
             check(not minutes_of_locks(wire), "the example leaves its lock")
 
 
+def case_manual_redis_frozen():
+    """The example for Node.js leaves a node that freezes while it holds its lock."""
+    with guarded_cluster() as cluster:
+        freeze = f"""process.kill({cluster.nodes[0].process.pid}, 'SIGSTOP');
+            for (let tries = 0; tries < 8; tries++) {{
+              if (await client.get('mutex:report').catch(() => null)) break;
+            }}
+            console.log(await client.exists('mutex:report'));"""
+        done = run_example("node", cluster,
+                           lambda text: text.replace("console.log('locked');", freeze))
+        check((done.returncode, done.stdout) == (0, "1\n"), f"it stays at the frozen node: {done}")
+
+
 def expect_error(name, port, pattern, ttl_ms=MINUTE_MS, sentinels=()):
     """A client may also fail at its start."""
     with LockClient(name, port, PASSWORD, sentinels=sentinels) as client:
@@ -389,6 +402,13 @@ def test_the_manual_names_the_pinned_versions():
         "requirements.txt", "package.json", "pom.xml", "go.mod", "newer.mod"))
     page = pathlib.Path(ROOT, "docs/redis.md").read_text("utf-8")
     table = re.search(r"^\| Python \|.*(?=^\| PHP)", page, re.DOTALL | re.MULTILINE)[0]
-    of_debian = {"4.3", "5.2"}
-    for version in set(re.findall(r"\d+\.\d+", table)) - of_debian:
-        assert re.search(rf'[="v>@]{re.escape(version)}\.', pins), version
+    of_debian = {("redis-py", "4.3"), ("django-redis", "5.2")}
+    packages = {"redis-py": "redis=", "valkey-py": "valkey=", "node-redis": '"redis"',
+                "Integration": "spring-integration-redis", "Lettuce": "lettuce-core",
+                "ShedLock": "shedlock-provider-redis-spring"}
+    named = re.findall(r"([\w@/-]+) (\d+\.\d+)(?: and (\d+\.\d+))?", table)
+    assert len(named) > 20
+    for name, version in {(name, one) for name, *all_ in named for one in all_ if one} - of_debian:
+        between = r"(/v\d+)?(\W+(artifactId|version))*\W+v?"
+        pin = f"{packages.get(name, name)}{between}{re.escape(version)}\\."
+        assert re.search(pin, pins, re.IGNORECASE), (name, version)
