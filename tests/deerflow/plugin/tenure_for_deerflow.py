@@ -19,6 +19,7 @@ conftest of DeerFlow's tests has to come first.
 from __future__ import annotations
 
 import functools
+import gc
 import importlib
 import os
 import uuid
@@ -174,6 +175,12 @@ def pytest_collectstart(collector) -> None:
         _point_contract(module)
     else:
         _point_shared(module)
+
+
+def pytest_runtest_call() -> None:
+    """A full collection of DeerFlow's modules stops all threads for 0.2 s, which is longer than the
+    TTL of some of its tests."""
+    gc.freeze()
 
 
 def _left_out() -> set[str]:
