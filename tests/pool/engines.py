@@ -12,6 +12,7 @@ import subprocess
 import tarfile
 import time
 import uuid
+from pathlib import PurePath
 
 import tenure
 from harness import Skip
@@ -94,8 +95,10 @@ class DockerEngine(contextlib.AbstractContextManager):
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w", dereference=True) as tar:
             tar.add(perl, "perl")
-            for path in libraries:
-                tar.add(path)
+            # Rootless Docker 20.10 gives mode 0600 to a directory that the archive lacks.
+            directories = {one for path in libraries for one in PurePath(path).parents[:-1]}
+            for path in (*sorted(directories), *libraries):
+                tar.add(path, recursive=False)
         docker("import", "-", self.name, input=archive.getvalue())
         return self
 

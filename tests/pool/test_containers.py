@@ -3,11 +3,15 @@ import asyncio
 import contextlib
 import json
 import os
+import re
+import socket
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 import urllib.request
+from unittest import mock
 
 import pytest
 import uvloop
@@ -81,6 +85,12 @@ def failing_checks_remove_nothing(bed):
     second.shutdown()
 
 
+def a_turn_waits_for_the_first_health_check(bed):
+    pool = bed.pool(Config(ready_timeout_ms=2000), run_args=["--health-cmd=false"])
+    message = error_of(NotReadyError, lambda: pool.acquire("alice", "chat"))
+    check("it is running and starting" in message, message)
+
+
 def labels_of_an_image_prove_nothing(bed):
     with bed.pool().turn("bob", "chat") as turn:
         image = docker("commit", turn.instance.incarnation).strip()
@@ -147,6 +157,33 @@ def environment_and_limits_reach_the_container(bed):
         check(limits == [str(64 << 20), "500000000", "20"], f"the limits are {limits}")
 
 
+def a_specs_proxy_wins_over_the_hosts(bed):
+    """Docker reads the host's proxy from config.json, and Podman from its environment."""
+    host, own = "http://host:secret@127.0.0.1:1", "http://own:secret@127.0.0.1:2"
+    with open(os.path.join(bed.folder, "config.json"), "w") as file:
+        json.dump({"proxies": {"default": {"httpsProxy": host, "ftpProxy": host}}}, file)
+    engine = {"DOCKER_CONFIG": bed.folder, "FTP_PROXY": host}
+    for number, (gateway, env, expected) in enumerate((
+        ({}, {"HTTPS_PROXY": own}, [own, own, host]),
+        ({"HTTPS_PROXY": host, "https_proxy": host}, {"https_proxy": own}, [own, own, host]),
+        ({}, {"HTTPS_PROXY": own, "https_proxy": "", "ftp_proxy": ""}, [own, "", ""]),
+    )):
+        with mock.patch.dict(os.environ, {**engine, **gateway}):
+            for name in {"HTTPS_PROXY", "https_proxy"} - gateway.keys():
+                os.environ.pop(name, None)
+            created = asyncio.run(bed.backend().create(str(number), "0" * 64, spec=Spec(env=env)))
+        seen = docker("exec", created.incarnation, "/perl", "-e",
+                      'print join("|", @ENV{qw(HTTPS_PROXY https_proxy FTP_PROXY)})')
+        check(seen.split("|") == expected, f"with {env}, the proxies are {seen}")
+
+
+def a_stop_kills_at_once(bed):
+    """The server is process 1, so it ignores SIGTERM."""
+    pool = bed.pool()
+    instance, began = pool.acquire("erin").instance, time.monotonic()
+    check(pool.destroy(instance) and time.monotonic() - began < 10, "the engine has waited 10 s")
+
+
 def a_create_that_fails_leaves_nothing(bed):
     missing = os.path.join(bed.folder, "missing")
     for spec in (Spec(mounts=[Mount(missing, "/data")]), Spec(options={"command": ["/missing"]})):
@@ -180,6 +217,21 @@ def the_error_has_the_path_and_the_status(bed):
     check("it is running, and GET /up returns status 404" in message, message)
 
 
+def the_error_names_a_network_in_run_args(bed):
+    pool = bed.pool(Config(ready_timeout_ms=2000), run_args=["--network=none"])
+    message = error_of(NotReadyError, lambda: pool.acquire("dave", "chat"))
+    check("--network in run_args" in message, message)
+
+
+def the_error_names_a_slow_pull(bed):
+    need_the_hosts_network()
+    with socket.create_server(("127.0.0.1", 0)) as registry:  # it never answers
+        image = f"127.0.0.1:{registry.getsockname()[1]}/slow"
+        pool = bed.pool(Config(backend_timeout_ms=3000), image=image)
+        message = error_of(BackendError, lambda: pool.acquire("dave", "chat"))
+    check("pull it first" in message, message)
+
+
 def answers(url):
     try:
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=30):
@@ -199,7 +251,13 @@ def need_root():
         raise Skip("needs root")
 
 
+def need_the_hosts_network():
+    if re.search("(?m)^ *rootless(: true)?$", docker("info")):
+        raise Skip("a rootless engine has its own loopback and bridges")
+
+
 def an_internal_network_needs_no_port_and_a_stop_can_be_graceful(bed):
+    need_the_hosts_network()
     network = make_network(bed, "--internal")
     handler = '$SIG{TERM} = sub { open(F, ">/mnt/shared/bye"); exit };'
     layout = Layout(bed.folder)
@@ -222,8 +280,10 @@ def play(*steps):
 @pytest.mark.timeout(300)
 def case_health():
     return play(failing_checks_remove_nothing, labels_of_an_image_prove_nothing,
+                a_turn_waits_for_the_first_health_check,
                 a_container_that_was_never_started_is_started,
-                the_error_has_the_exit_code_and_the_log, the_error_has_the_path_and_the_status)
+                the_error_has_the_exit_code_and_the_log, the_error_has_the_path_and_the_status,
+                the_error_names_a_network_in_run_args)
 
 
 @pytest.mark.engine
@@ -232,8 +292,14 @@ def case_specs():
     return play(files_outlive_the_container_and_stay_with_their_user,
                 environment_and_limits_reach_the_container, a_create_that_fails_leaves_nothing,
                 containers_of_version_0_2_are_reused_replaced_and_reaped,
-                an_internal_network_needs_no_port_and_a_stop_can_be_graceful,
-                the_environment_reaches_the_container_on_uvloop)
+                the_environment_reaches_the_container_on_uvloop, a_specs_proxy_wins_over_the_hosts,
+                a_stop_kills_at_once)
+
+
+@pytest.mark.engine
+def case_the_hosts_network():
+    return play(an_internal_network_needs_no_port_and_a_stop_can_be_graceful,
+                the_error_names_a_slow_pull)
 
 
 @pytest.mark.engine
@@ -343,10 +409,10 @@ def case_another_fleets_container_that_starts_just_before_its_removal_stays():
 def case_a_turn_waits_for_an_engine_that_is_away():
     """The docker command finds no socket for 6 s, which is longer than other errors are retried."""
     with Bed() as bed:
-        socket = docker("context", "inspect", "--format={{.Endpoints.docker.Host}}").strip()
+        host = docker("context", "inspect", "--format={{.Endpoints.docker.Host}}").strip()
         link = os.path.join(bed.folder, "docker.sock")
         with bed.pool().turn("alice", "chat") as first:
-            comes_back = threading.Timer(6, os.symlink, (socket.removeprefix("unix://"), link))
+            comes_back = threading.Timer(6, os.symlink, (host.removeprefix("unix://"), link))
             comes_back.start()
             with bed.pool(docker=["docker", f"--host=unix://{link}"]).turn("alice", "chat") as turn:
                 check(turn.instance == first.instance, "another sandbox")

@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import http.server
 import json
+import socket
 import subprocess
 import sys
 import threading
@@ -18,9 +19,9 @@ from sandbox_bed import ID, IDENTITY, PAIR, both_faces, warm
 from tenure import InvalidError
 from tenure.sandbox import (
     AsyncPool, BackendError, Config, DeerFlowBackend, DockerBackend, Health, HttpBackend, Instance,
-    MemoryBackend, Presence,
+    MemoryBackend, Presence, Spec,
 )
-from tenure.sandbox.backend import is_unreachable
+from tenure.sandbox.backend import BoundedBackend, is_unreachable, may_take_effect
 from tenure.testing import MemoryNode
 
 PREFIX = "/api/v1/namespaces/blue/sandboxes"
@@ -180,6 +181,7 @@ def scripted(state="running", status="Up 1 second", others="exit 0", **options):
     ("running", "Up 1 second", 81, Health.STARTING),
     ("running", "Up 1 second (healthy)", None, Health.READY),
     ("running", "Up 1 second (health: starting)", 80, Health.STARTING),
+    ("running", "Up 1 second (starting)", 80, Health.STARTING),  # Podman
     ("running", "Up 1 second (unhealthy)", 80, Health.STARTING),
     ("created", "Created", 80, Health.DEAD),  # `docker start` has not helped
     ("paused", "Up 1 second (Paused)", 80, Health.STARTING),
@@ -198,6 +200,44 @@ def test_docker_accepts_losing_a_race_and_reports_other_failures():
         asyncio.run(scripted(others="echo no such image >&2; exit 125").create(ID, IDENTITY))
     with pytest.raises(BackendError, match="cannot run /nonexistent"):
         asyncio.run(DockerBackend("image", docker=["/nonexistent"]).find(ID))
+
+
+@pytest.mark.parametrize("line, is_pull", [
+    ("Unable to find image locally", True), ("Trying to pull image...", True), ("WARNING", False),
+])
+def test_a_timeout_names_a_pull(line, is_pull):
+    backend = BoundedBackend(scripted(others=f"echo {line} >&2; exec sleep 60"), 500, False)
+    with pytest.raises(BackendError, match="no answer within 500 ms") as raised:
+        asyncio.run(backend.create(ID, IDENTITY))
+    assert ("pull it first" in str(raised.value)) == is_pull and may_take_effect(raised.value)
+
+
+def test_a_proxy_of_the_spec_is_named_on_the_command_line_without_its_value(tmp_path, monkeypatch):
+    monkeypatch.delenv("HTTPS_PROXY", raising=False)
+    monkeypatch.delenv("https_proxy", raising=False)
+    (program := tmp_path / "docker").write_text('#!/bin/sh\necho "$@" >$0.run; cat >$0.env; exit 1')
+    program.chmod(0o755)
+    backend = DockerBackend("image", docker=[str(program)])
+    with pytest.raises(BackendError):
+        asyncio.run(backend.create(ID, IDENTITY, spec=Spec(env={"HTTPS_PROXY": "secret"})))
+    words = (tmp_path / "docker.run").read_text()
+    assert "--env=HTTPS_PROXY --env=https_proxy " in words and "secret" not in words
+    assert (tmp_path / "docker.env").read_text() == "HTTPS_PROXY=secret\nhttps_proxy=secret\n"
+
+
+@pytest.mark.parametrize("sees_file", [True, False])
+@pytest.mark.parametrize("sees_port", [True, False])
+def test_only_the_host_of_a_rootless_engine_gets_the_published_port(tmp_path, sees_file, sees_port):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1] if sees_port else 0  # 0 can always be bound
+        settings = json.dumps({
+            "SandboxKey": str(tmp_path if sees_file else tmp_path / "missing"),
+            "Ports": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(port)}]},
+            "Networks": {"net": {"NetworkID": "0", "IPAddress": "203.0.113.2",
+                                 "Gateway": "203.0.113.1"}}})
+        found = asyncio.run(scripted(others=f"echo '{settings}'", port=80, network="net").find(ID))
+    is_host = sees_file and sees_port
+    assert found.url == (f"http://127.0.0.1:{port}" if is_host else "http://203.0.113.2:80")
 
 
 @pytest.mark.parametrize("field, make", [
