@@ -18,6 +18,7 @@ cd "$(dirname "$0")"
 echo "$*" >>calls
 gateway=${{!#}}
 case $* in
+    "compose build") echo "$BUILDX_NO_DEFAULT_ATTESTATIONS" >no-attestations ;;
     "compose config"*) ls ;;
     "compose ps"*) [ ! -s $gateway ] || echo $gateway ;;
     "compose up"*gateway-$MISTAKE) echo {CRASHING} >$gateway ;;
@@ -55,6 +56,11 @@ def case_rollout_order(states, mistake, order, code, tmp_path):
     done, calls = roll_out(tmp_path, states, mistake=mistake)
     replaced = "".join(call[-1] for call in calls if call.startswith("compose up"))
     check((replaced, done.returncode) == (order, code), f"it replaced {replaced!r}: {done}")
+
+
+def case_rollout_builds_without_attestations(tmp_path):
+    roll_out(tmp_path, [WELL] * 3)
+    check((tmp_path / "no-attestations").read_text() == "1\n", "each build makes a new image")
 
 
 @pytest.mark.parametrize("argument", ["-h", "--help"])
