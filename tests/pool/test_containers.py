@@ -175,6 +175,10 @@ def a_specs_proxy_wins_over_the_hosts(bed):
         seen = docker("exec", created.incarnation, "/perl", "-e",
                       'print join("|", @ENV{qw(HTTPS_PROXY https_proxy FTP_PROXY)})')
         check(seen.split("|") == expected, f"with {env}, the proxies are {seen}")
+    spec = Spec(env={"HTTPS_PROXY": own}, options={"run_args": ["--env=HTTPS_PROXY=operator"]})
+    created = asyncio.run(bed.backend().create("operator", "0" * 64, spec=spec))
+    seen = docker("exec", created.incarnation, "/perl", "-e", "print $ENV{HTTPS_PROXY}")
+    check(seen == "operator", f"a Spec overrides the proxy of run_args: {seen}")
 
 
 def a_stop_kills_at_once(bed):

@@ -7,7 +7,7 @@ import pytest
 from harness import Cluster, check, wait_until
 from test_quiet_fleet import Worker
 
-V0_7, V0_8 = "8dd0ffa9", "a9c02cde"
+V0_7, V0_8, V0_9 = "8dd0ffa9", "a9c02cde", "3ff5ca43"
 
 
 def sandboxes(directory):
@@ -16,7 +16,7 @@ def sandboxes(directory):
 
 
 @pytest.mark.parametrize("fleet_capacity", [None, 3])
-@pytest.mark.parametrize("release", [V0_7, V0_8])
+@pytest.mark.parametrize("release", [V0_7, V0_8, V0_9])
 def case_pools_of_two_releases_share_a_fleet(release, fleet_capacity, tmp_path):
     with Cluster(3) as cluster, contextlib.ExitStack() as stack:
         def start(number, commit=None, **config):

@@ -218,3 +218,14 @@ async def test_a_wrong_name_does_harm_only_while_its_pool_runs(world, fleet):
 def test_a_bad_name_is_refused(name):
     with pytest.raises(InvalidError, match="fleet must be"):
         Config(fleet=name)
+
+
+async def test_a_shutdown_records_the_old_mark_at_a_slow_node_after_a_restore(world, fleet):
+    pool = await fleet.pool(ttl_ms=30_000, grace_ms=30_000, reconcile_interval_ms=10_000)
+    old = await warm(pool)
+    await world.at(100)
+    world.node.restore()
+    world.node.fault = lambda _: 400
+    assert await pool.shutdown(stop=False) == 0
+    world.node.fault = lambda _: None
+    assert (await warm(await fleet.pool())).instance == old.instance
