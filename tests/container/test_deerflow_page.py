@@ -58,7 +58,7 @@ def case_deerflow_page(tmp_path):
     built.check_returncode()
     lay_out(tmp_path)
     page = (ROOT / "docs/deerflow.md").read_text("utf-8")
-    before, script, after = re.split(r"```sh\n(.*?tenure run .*?)```", page, 1, re.DOTALL)
+    before, script, after = re.split(r"```sh\n(exec tenure run .*?)```", page, 1, re.DOTALL)
     socket = re.findall(r"tenure\+unix://([\w/.]+)", before)[-1]
     grace_s = (re.findall(r"stop_grace_period: (\d+)s", after) or [COMPOSE_GRACE_S])[0]
     network = f"tenure-deerflow-page-{os.getpid()}"
