@@ -15,6 +15,7 @@ import tenure
 import tenure.aio
 from tenure._internal.rpc.tasks import Tasks
 from tenure._internal.rpc.threads import THREADS
+from tenure._internal.rpc.threads import run as run_blocking
 
 MODULES = {
     "test_client_construction", "test_client_deadline", "test_client_replies", "test_client_retry",
@@ -82,6 +83,7 @@ def face(request):
     if getattr(request, "param", "blocking") == "blocking":
         yield
         return
+    older = set(threading.enumerate()) - {threading.current_thread()}
     loop, failures = loops_of(request.param).new_event_loop(), []
     loop.set_exception_handler(lambda _, context: failures.append(context))
     thread = threading.Thread(target=loop.run_forever, daemon=True)
@@ -91,6 +93,10 @@ def face(request):
         return await work
 
     def run(work):
+        # A thread that an earlier test has left, such as a breaker's probe, has a blocking client.
+        # Its calls would stop this test's loop.
+        if threading.current_thread() in older:
+            return run_blocking(work)
         return asyncio.run_coroutine_threadsafe(awaited(work), loop).result()
 
     async def new_keeper(client, on_event):
