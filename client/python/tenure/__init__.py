@@ -1,13 +1,12 @@
-"""Tenure: who answers for a sandbox. The client for Python.
+"""Tenure gives your programs locks, semaphores and leader election across hosts.
 
-Blocking calls, from any thread, to the node of this host or to a ``tenure://`` URL::
+This is its Python client. Calls block, and any thread may make them. They go to the node of this
+host, or to a ``tenure://`` URL::
 
     import tenure
 
-    client = tenure.Client("/run/tenure/api.sock", namespace="sandboxes")
-    outcome = client.claim("sandbox-1", ttl_ms=30_000)
-    if outcome.ok:
-        ...  # ours until outcome.deadline_ns; outcome.token is the fencing token
+    with tenure.Client() as client, client.lock("report", ttl_ms=10_000) as lease:
+        print("only one of us runs, with fencing token", lease.token)
 
 ``tenure.aio`` has the same client for asyncio. The guide is docs/python.md.
 """

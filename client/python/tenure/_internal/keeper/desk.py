@@ -1,6 +1,7 @@
-"""The desk: the only worker that changes a keeper's ``Keeping`` table, which so needs no mutex.
+"""The desk: the only worker that changes a keeper's ``Keeping`` table.
 
-Callers and the other workers send it functions, called steps. It runs them one at a time.
+The table therefore needs no mutex. Callers and the other workers send the desk functions, called
+steps. It runs them one at a time.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ class _Asked:
 
 
 class Desk:
-    """Does steps, and ``look`` in between, which says when to look again at the latest."""
+    """Runs the steps, and calls ``look`` between them. ``look`` returns the time by which the desk
+    must call it again."""
 
     def __init__(self, runtime: Runtime, look: Callable[[], int]) -> None:
         self._runtime = runtime

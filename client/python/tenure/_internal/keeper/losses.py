@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _CALL_MS = 5000  # for finding the node
 _PAUSE_NS = 1000 * NS_PER_MS  # before a node is looked for again
-_REFUSED_PAUSE_NS = 10 * _PAUSE_NS  # before one is asked again that shows no changes
+_REFUSED_PAUSE_NS = 10 * _PAUSE_NS  # before a node that refused the watch is asked again
 
 _GAINS = frozenset((ChangeKind.GRANTED, ChangeKind.REESTABLISHED))
 
@@ -71,7 +71,7 @@ class Losses:
             order = await self._orders.get(now_ns() + pause_ns)
 
     async def _follow(self) -> int:
-        """Until there are no more changes; returns for how long not to ask for any."""
+        """Passes changes on until the watch ends. Returns the pause before the next watch."""
         try:
             async for told in self._watch:
                 if isinstance(told, ListAgain) or self._is_loss(told):
