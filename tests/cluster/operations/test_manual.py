@@ -211,7 +211,7 @@ def case_manual_keep_one_side():
                                     "--force; systemctl start tenured")
         stray = take("node3", "stray")
         wait_until(lambda: is_stopped("node1") and is_stopped("node2"), "the others stop")
-        count = reader.follow("docs/troubleshooting.md", wanted="Keep one side".__eq__)
+        count = reader.follow("docs/disasters.md", wanted="Keep one side".__eq__)
         first = take("node2", "first")
         check(first > stray, f"the token {first} follows {stray}")
         check(held and {*held} <= {*leases(reader, "node2")}, f"{held} is not kept")
