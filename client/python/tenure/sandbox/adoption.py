@@ -9,7 +9,8 @@ it leaves orphans to the pools with more room. It cannot see their room, so it g
 
 A late pass skips no step, because what has delayed this pool may have delayed the others too.
 
-An orphan whose idle timeout is over needs no room, since the pool stops it at once.
+An orphan whose idle timeout is over skips these steps. Even a full pool adopts it, because the pool
+then stops it at once.
 """
 
 from __future__ import annotations
