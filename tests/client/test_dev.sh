@@ -39,6 +39,10 @@ took=$(($(ms) - began))
 started=$(grep -c "^node [1-3]: socket .*/api.sock address 127.0.0.1:[0-9]* pid" "$folder/out")
 expect "the directory's mode" 700 "$(stat -c %a "$dir")"
 expect "lines" 3 "$started"
+if git init -q "$folder" 2>/dev/null; then
+    added=$(git -C "$folder" ls-files --others --exclude-standard missing)
+    expect "what git would add" "" "$added"
+fi
 expect "other lines" 3 "$(wc -l <"$folder/out")"
 expect "dashboard" "dashboard: http://$(http_of 1)/" "$(cat "$folder/err")"
 voters=$("$tenure" cluster members --socket "$dir/2/api.sock" | grep -c ' voter ')

@@ -401,6 +401,12 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         complain(node->directory, strerror(errno));
         return false;
     }
+    /* People try Tenure inside their projects, and the data has the key of the cluster's CA. */
+    char ignored[PATH_MAX];
+    if (!path_of(ignored, node->directory, ".gitignore") ||
+        (access(ignored, F_OK) != 0 && !write_line(ignored, "*"))) {
+        return false;
+    }
     struct tenure_options options = {.socket = node->socket, .deadline_ms = WRITE_MS_MAX};
     struct tenure_failure failure;
     if (tenure_client_create(&options, &node->client, &failure) != TENURE_ERROR_NONE) {
