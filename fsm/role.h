@@ -11,4 +11,20 @@ enum role {
     ROLE_VOTER = 3,
 };
 
+/* Returns the name by which the status and the log show the role. */
+static inline const char *role_name(enum role role)
+{
+    switch (role) {
+    case ROLE_NONE:
+        return "none";
+    case ROLE_SPARE:
+        return "spare";
+    case ROLE_STANDBY:
+        return "standby";
+    case ROLE_VOTER:
+        return "voter";
+    }
+    return "none";
+}
+
 #endif

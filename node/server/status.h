@@ -43,9 +43,6 @@ void status_add_member_metrics(const struct status_sources *sources, struct fiel
 void status_add_warnings(const struct status_sources *sources, struct fields *out);
 void status_add_warning_metrics(const struct status_sources *sources, struct fields *out);
 
-/* Returns "voter", "standby", "spare" or "none". */
-const char *status_role_name(enum role role);
-
 /* Remembers what was logged last, so that each change is logged once. */
 struct status_log;
 

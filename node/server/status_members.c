@@ -368,7 +368,7 @@ static void add_member(const struct status_sources *sources, const struct member
     fields_add_id(out, "id", row->id);
     fields_add_text(out, "name", row->about == NULL ? "" : row->about->name);
     fields_add_text(out, "address", address == NULL ? reported : address);
-    fields_add_text(out, "role", status_role_name(role));
+    fields_add_text(out, "role", role_name(role));
     fields_add_text(out, "state", reach_name(row->reach));
     fields_add_u64(out, "since_s", row->known ? (list->now_ns - row->since_ns) / NS_PER_S : 0);
     fields_add_bool(out, "leader", row->id == list->leader_id);

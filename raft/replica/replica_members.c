@@ -26,7 +26,6 @@ static uint64_t best_transfer_target(const struct replica *replica);
 static void on_transfer(struct raft_transfer *request);
 static void finish_transfer(struct replica *replica);
 static int role_to_raft(enum role role);
-static const char *role_name(enum role role);
 
 unsigned replica_members(const struct replica *replica, struct replica_member *out_members)
 {
@@ -385,19 +384,4 @@ static int role_to_raft(enum role role)
 {
     CHECK(role != ROLE_NONE);
     return role == ROLE_VOTER ? RAFT_VOTER : role == ROLE_STANDBY ? RAFT_STANDBY : RAFT_SPARE;
-}
-
-static const char *role_name(enum role role)
-{
-    switch (role) {
-    case ROLE_NONE:
-        return "none";
-    case ROLE_SPARE:
-        return "spare";
-    case ROLE_STANDBY:
-        return "standby";
-    case ROLE_VOTER:
-        return "voter";
-    }
-    return "none";
 }

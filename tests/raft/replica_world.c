@@ -344,7 +344,7 @@ static void see_members(struct world_node *node, struct roles_member *out_member
         .count = seen.configuration_count,
         .voters_wanted = (unsigned)fsm_settings(replica_fsm(node->replica))->voters_wanted,
         .standbys_wanted = 2,
-        .replace_after_ns = ROLES_REPLACE_AFTER_NS,
+        .replace_after_ns = REPLACE_AFTER_MS_DEFAULT * NS_PER_MS,
         .now_ns = seen.now_ns,
     };
 }

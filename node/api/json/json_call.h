@@ -41,7 +41,9 @@ struct json_stream {
 /* The part of a call that only writes without `index` use. */
 struct json_order {
     struct loop_timer *timer; /* owned; NULL until the call first waits */
-    uint64_t index;           /* the newest that the node knew while the request was young */
+    /* The newest log index that the node knew within 250 ms (PATIENCE_MS) of the request's arrival.
+     */
+    uint64_t index;
     struct dispatch_index_query query;
     bool awaits_leader;   /* the call is not submitted until `query` is answered */
     bool awaited_hang_up; /* an earlier hang-up has had time to arrive, once the timer has run */

@@ -39,7 +39,8 @@ UNIT_WITH(test_protocol__a_part_of_a_message_asks_for_more, bed_set_up, bed_tear
     }
 }
 
-/* Each byte of each sample takes 256 values; nothing is asserted but that we get through it. */
+/* Each byte of each sample takes all 256 values. The decoder must end with one of its documented
+ * statuses, and a request that it refuses as invalid or incompatible must name the broken rule. */
 UNIT_WITH(test_protocol__changed_bytes_never_do_harm, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;

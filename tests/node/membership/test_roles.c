@@ -15,6 +15,8 @@
 #include <string.h>
 
 #include "fsm/base/rng.h"
+#include "fsm/base/units.h"
+#include "fsm/codec/types.h"
 #include "tests/unit.h"
 
 #define SECOND_NS   1000000000ull
@@ -73,7 +75,7 @@ static struct roles_view parse(const char *text, struct roles_member members[MEM
         .members = members,
         .voters_wanted = 3,
         .standbys_wanted = 2,
-        .replace_after_ns = ROLES_REPLACE_AFTER_NS,
+        .replace_after_ns = REPLACE_AFTER_MS_DEFAULT * NS_PER_MS,
         .now_ns = NOW_NS,
     };
     while (*text != '\0') {
@@ -749,7 +751,7 @@ UNIT(test_roles__any_luck_ends_well)
         struct walk walk = {.view = {.self_id = 1,
                                      .voters_wanted = 3,
                                      .standbys_wanted = 2,
-                                     .replace_after_ns = ROLES_REPLACE_AFTER_NS,
+                                     .replace_after_ns = REPLACE_AFTER_MS_DEFAULT * NS_PER_MS,
                                      .now_ns = NOW_NS}};
         rng_init(&walk.rng, seed);
         walk.view.members = walk.members;
@@ -781,7 +783,9 @@ UNIT(test_roles__the_dead_are_replaced_by_whoever_is_left)
 {
     for (uint64_t seed = 1; seed <= 3000; seed++) {
         struct walk walk = {
-            .view = {.self_id = 1, .replace_after_ns = ROLES_REPLACE_AFTER_NS, .now_ns = NOW_NS}};
+            .view = {.self_id = 1,
+                     .replace_after_ns = REPLACE_AFTER_MS_DEFAULT * NS_PER_MS,
+                     .now_ns = NOW_NS}};
         rng_init(&walk.rng, seed);
         walk.view.members = walk.members;
         walk.view.voters_wanted = 3 + 2 * (unsigned)rng_below(&walk.rng, 2);
@@ -804,7 +808,7 @@ UNIT(test_roles__the_dead_are_replaced_by_whoever_is_left)
             victim->reachable = false;
             victim->caught_up = false;
             victim->unhealthy_since_ns = walk.view.now_ns;
-            walk.view.now_ns += ROLES_REPLACE_AFTER_NS;
+            walk.view.now_ns += REPLACE_AFTER_MS_DEFAULT * NS_PER_MS;
             rest(&walk);
             assert_int_equal(count(&walk, true), walk.view.voters_wanted);
             assert_int_equal(count(&walk, false), walk.view.voters_wanted);
