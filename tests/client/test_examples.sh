@@ -10,8 +10,9 @@ page=$(realpath "$(dirname "$0")/../../docs/c.md")
 [ -x "$build/tenured" ] || { echo "test_examples: skipped, there is no $build/tenured"; exit 77; }
 folder=$(mktemp -d "${TMPDIR:-/var/tmp}/tenure-examples-XXXXXX")
 watch=
+candidates=
 stop_node() { "$build/tenure" cluster dev --stop --dir "$folder/nodes" >/dev/null 2>&1 || true; }
-trap '[ -z "$watch" ] || kill "$watch"; stop_node; rm -rf "$folder"' EXIT
+trap 'for pid in $watch $candidates; do kill "$pid" || true; done; stop_node; rm -rf "$folder"' EXIT
 
 fail() { echo "test_examples: $*" >&2; exit 1; }
 expect() { [ "$2" = "$3" ] || fail "$1: expected '$2', got '$3'"; }
@@ -20,7 +21,7 @@ cmake --install "$build" --prefix "$folder/prefix" --component libtenure >/dev/n
 pc=$(find "$folder/prefix" -name tenure.pc)
 export PKG_CONFIG_PATH="${pc%/*}" LD_LIBRARY_PATH="${pc%/pkgconfig/*}"
 cd "$folder"
-for name in keep semaphore stop storage watch; do
+for name in elect keep semaphore stop storage watch; do
     # shellcheck disable=SC2046 # words are wanted
     "$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} \
         "prefix/share/doc/tenure/examples/$name.c" -o "$name" $(pkg-config --cflags --libs tenure)
@@ -40,7 +41,7 @@ wait_for() { # LINE [FILE]: of keep
 }
 
 # The manual's first program, by the manual's command: it waits for its key, and releases it.
-block() { awk -v start='```'"$1" '$0 == "```" { on = 0 } on; $0 == start { on = 1 }' "$page"; }
+block() { awk -v start='```'"$1" 'on && $0 == "```" { exit } on; $0 == start { on = 1 }' "$page"; }
 block c >lock.c
 tenure claim report --owner other --ttl 2s >/dev/null
 said=$(eval '"$cc" "$@" -Wall -Wextra' "${TENURE_WERROR:+-Werror}" \
@@ -83,6 +84,28 @@ expect "stop of another's" "box-2: left alone, HELD by gateway-b" "$(cat stopped
 ./semaphore jobs 2 './semaphore jobs 2 "./semaphore jobs 2 true"' >said && fail "three got in"
 expect "semaphore" "jobs: 2 of 2 in use, 0 ahead of us" "$(cat said)"
 ./semaphore jobs 1 true || fail "semaphore: exit $? when all have left"
+
+# elect: the second candidate leads when the first resigns, and queues up again when it is deposed.
+./elect boss first:80 >first 2>&1 &
+first=$!
+candidates=$first
+wait_for '^leading with fencing token' first
+./elect boss second:80 >second 2>&1 &
+second=$!
+candidates="$first $second"
+wait_for '^the leader is at first:80' second
+expect "leaders while the first leads" 0 "$(grep -c '^leading' second)"
+kill "$first"
+wait "$first" || fail "elect: exit $?, $(cat first)"
+candidates=$second
+wait_for '^leading with fencing token' second
+tenure take boss --owner rival --meta third:80 --ttl 5m >/dev/null
+wait_for '^no longer leading' second
+wait_for '^the leader is at third:80' second
+kill "$second"
+wait "$second" || fail "elect: exit $? of a waiting candidate, $(cat second)"
+candidates=
+expect "owner after elect" rival "$(owner_has boss owner)"
 
 # storage: the old owner's write is refused, by the tokens that the node has given.
 ./storage box-3 | sed 's/token [0-9]*:/token N:/' >stored

@@ -151,10 +151,11 @@ def check_pages(build, known, shared):
 
 def check_functions(manual, headers):
     """Yields where a page of the library differs from its headers."""
-    declared = set()
+    declared, source = set(), ""
     for name in headers:
         with open(os.path.join(CLIENT, name), encoding="utf-8") as file:
-            text = re.sub(r"/\*.*?\*/", "", file.read(), flags=re.DOTALL)
+            source += (whole := file.read())
+        text = re.sub(r"/\*.*?\*/", "", whole, flags=re.DOTALL)
         declared |= set(re.findall(r"^TENURE_\w*API [^;#]*?\b(tenure_\w+)\(", text,
                                    re.MULTILINE))
         declared |= {"tenure_" + call for call in re.findall(
@@ -164,6 +165,9 @@ def check_functions(manual, headers):
     named = set(re.findall(r"\b(tenure_\w+)[ \"]*\(", page(manual)))
     for function in sorted(declared ^ named):
         yield f"{manual} and the headers do not agree about {function}"
+    for function in sorted(declared):
+        if f"{function}(" not in source:
+            yield f"a search of the headers does not find {function}: name it in its comment"
 
 
 def check_format():
