@@ -40,7 +40,8 @@ static void report_exec_error(const char *program, int error)
     (void)snprintf(what, sizeof what, "cannot run %s", program);
     complain(what, strerror(error));
     if (error == ENOENT && strpbrk(program, " ;|&<>$=") != NULL) {
-        hint("No shell runs the command. For shell syntax, write `-- sh -c '...'`.");
+        /* Not a hint(), which needs a terminal: this mistake is most often made in a crontab. */
+        fputs("No shell runs the command. For shell syntax, write `-- sh -c '...'`.\n", stderr);
     }
 }
 

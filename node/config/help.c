@@ -92,7 +92,8 @@ static const struct item exit_codes[] = {
 static const struct item signals[] = {
     {"SIGTERM, SIGINT", "Shut down gracefully: the node transfers leadership and stays a member. A "
                         "second signal skips the transfer."},
-    {"SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE, SIGALRM", "Ignored."},
+    {"SIGHUP", "Logged, and otherwise ignored: the configuration is read only at the start."},
+    {"SIGUSR1, SIGUSR2, SIGPIPE, SIGALRM", "Ignored."},
     {NULL, NULL},
 };
 

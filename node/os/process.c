@@ -32,6 +32,14 @@ void process_correct_umask(void)
     (void)umask((inherited & (S_IRWXG | S_IRWXO)) | S_IWGRP | S_IWOTH);
 }
 
+static sigset_t only_hangup(void)
+{
+    sigset_t set;
+    (void)sigemptyset(&set);
+    (void)sigaddset(&set, SIGHUP);
+    return set;
+}
+
 void process_reset_signals(void)
 {
     /* With SIGXFSZ ignored, a write beyond the file size limit fails normally and is logged. */
@@ -48,9 +56,16 @@ void process_reset_signals(void)
     }
     (void)signal(SIGTERM, on_early_stop);
     (void)signal(SIGINT, on_early_stop);
-    sigset_t none;
-    (void)sigemptyset(&none);
-    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+    sigset_t blocked = only_hangup();
+    (void)sigprocmask(SIG_SETMASK, &blocked, NULL);
+}
+
+/* Linux keeps a blocked signal pending even if it is ignored. So the node can notice SIGHUP without
+ * a handler, which would interrupt system calls. */
+bool process_take_hangup(void)
+{
+    sigset_t hangup = only_hangup();
+    return sigtimedwait(&hangup, NULL, &(struct timespec){0}) == SIGHUP;
 }
 
 int process_notify_started(void)

@@ -31,9 +31,6 @@
 /* With less free space than this the disk counts as nearly full. It is room for two prepared
  * segments and a margin. */
 #define SPACE_LOW_LEN (3ull * SEGMENT_LEN)
-/* The reserve file (space set aside for when the disk fills up) is created only if this many bytes
- * stay free afterwards. */
-#define RESERVE_ROOM_LEN (64ull * MIB)
 /* Libraft allocates log segment files ahead of use. With less room than this in them, in KiB, the
  * log is running low on space. Entries are refused below 4 MiB. */
 #define CAPACITY_LOW_KIB (8u * 1024u)
@@ -360,7 +357,7 @@ static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool probe)
             return JOB_RESERVE_FREE;
         }
         if (!disk->reserve_present &&
-            disk->free_len >= disk->options.reserve_len + RESERVE_ROOM_LEN) {
+            disk->free_len >= disk->options.reserve_len + DISK_RESERVE_ROOM_LEN) {
             return JOB_RESERVE_MAKE;
         }
     }

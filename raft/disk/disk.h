@@ -76,6 +76,8 @@ struct disk_options {
 
 #define DISK_RESERVE_LEN (64ull * 1024ull * 1024ull)
 #define DISK_RETRY_MS    1000u
+/* The reserve file is created only if this many bytes stay free afterwards. */
+#define DISK_RESERVE_ROOM_LEN (64ull * 1024ull * 1024ull)
 
 /* The kinds of background work on the data directory that may fail without stopping the node. They
  * are retried. */

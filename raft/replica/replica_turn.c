@@ -311,6 +311,7 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
     out_view->disk_slow = replica->disk != NULL && disk_slow(replica->disk);
     out_view->disk_stalled = guard_stalled(replica->guard);
     out_view->table_stale = replica->table_stale;
+    out_view->disk_wanted_len = replica->config.reserve_len + DISK_RESERVE_ROOM_LEN;
     out_view->append_refused = replica->disk_full;
     out_view->disk_full = out_view->disk_low || out_view->append_refused;
     out_view->log_incomplete = log_audit_incomplete(replica->audit);

@@ -18,6 +18,8 @@ struct saving {
 };
 
 static enum exit_code fetch(struct saving *saving);
+static enum exit_code report_refusal(const struct saving *saving,
+                                     const struct tenure_failure *failure);
 static void print_summary(const struct saving *saving, FILE *out);
 static enum exit_code fail(const struct saving *saving);
 
@@ -58,7 +60,7 @@ static enum exit_code fetch(struct saving *saving)
         call.offset = saving->len;
         if (tenure_snapshot(saving->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
             screen_progress_end(saving->len > 0);
-            return report_failure(saving->cli, &failure);
+            return report_refusal(saving, &failure);
         }
         bool written = output_file_write(saving->file, reply->data, reply->data_len);
         bool empty = reply->data_len == 0;
@@ -80,6 +82,19 @@ static enum exit_code fetch(struct saving *saving)
     } while (saving->len < whole);
     screen_progress_end(call.offset > 0);
     return EXIT_CODE_DONE;
+}
+
+/* An operator wants a backup most when the quorum is lost, so that failure names another way. */
+static enum exit_code report_refusal(const struct saving *saving,
+                                     const struct tenure_failure *failure)
+{
+    enum exit_code code = report_failure(saving->cli, failure);
+    if (strcmp(failure->status, "NO_LEADER") == 0 || strcmp(failure->status, "NO_QUORUM") == 0) {
+        fputs("A new snapshot needs a quorum. Without one, copy the newest raft/snapshot-* file "
+              "from the data directory: see backup.md, \"Without a quorum\".\n",
+              stderr);
+    }
+    return code;
 }
 
 static void print_summary(const struct saving *saving, FILE *out)

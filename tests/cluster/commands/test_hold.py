@@ -60,6 +60,8 @@ def check_codes(cluster, api, verb):
         ended = run(cluster, cluster.nodes[0], "k", "--", command, verb=verb)
         check(ended[0] == code and f"cannot run {command}: " in ended[2], f"{verb}: {ended}")
         check(api.owner_of("k") is None, f"{verb}: released after {command}")
+    ended = run(cluster, cluster.nodes[0], "k", "--", "echo a command", verb=verb)
+    check(ended[0] == 127 and "sh -c" in ended[2], f"{verb} gives a pipe no hint: {ended}")
     api.claim("taken", owner="peer", ttl_ms=60000)
     ended = run(cluster, cluster.nodes[0], "taken", "--wait", "0s", "--", "echo", "x", verb=verb)
     check(ended[:2] == (121, "") and "HELD holder=peer" in ended[2], f"{verb}: {ended}")

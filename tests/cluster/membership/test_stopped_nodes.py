@@ -22,7 +22,7 @@ def inspect(cluster, node):
 
 
 def keep_one_side(cluster, kept, given_up):
-    """The steps of "Keep one side" in troubleshooting.md. Returns the node that goes on."""
+    """The steps of "Keep one side" in disasters.md. Returns the node that goes on."""
     for node in cluster.up():
         node.kill()
     largest = max(inspect(cluster, node)["token"] for node in given_up)

@@ -62,9 +62,12 @@ def play(cluster, command, work):
 
 
 def follow_page(cluster):
-    """Runs the commands at the top of docs/http.md."""
+    """Runs the commands at the top of docs/http.md, and then those of its semaphore."""
     with open(os.path.join(EXAMPLES, "../../../docs/http.md"), encoding="utf-8") as page:
-        commands = page.read().split("```sh\n")[1].split("```")[0]
+        text = page.read()
+    first, holders = (block.split("```")[0] for block in text.split("```sh\n")[1:3])
+    [permit] = (line.strip() for line in text.splitlines() if '"permits": [' in line)
+    commands = f"{first}api acquire --json '{permit}' >/dev/null\n{holders}"
     node = cluster.nodes[0]
     done = subprocess.run(
         ["bash", "-ec", commands.replace(":7421", f":{port_of(node)}")], cwd=cluster.folder,
@@ -72,6 +75,8 @@ def follow_page(cluster):
         capture_output=True, text=True, timeout=60, check=False)
     check(all(word in done.stdout for word in ("GRANTED", '"owner":"ci-17"', "RELEASED")),
           f"docs/http.md: {done.stdout}{done.stderr}")
+    holder = '{\n  "key": "exports/ci-17",\n  "owner": "ci-17",\n  "weight": 1\n}\n'
+    check(done.stdout.endswith(holder), f"docs/http.md shows no holder: {done.stdout}{done.stderr}")
 
 
 @pytest.mark.time_bound
