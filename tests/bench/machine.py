@@ -7,7 +7,8 @@ import subprocess
 import time
 
 from bed import ROOT, proc_number
-from peers import peers_root, server
+from harness import Skip
+from peers import server
 
 
 def wait_for_quiet():
@@ -35,7 +36,10 @@ def said(pattern, *command):
 
 def describe(programs):
     def of_peer(name):
-        return said(version, *server(name), "--version") if peers_root() else "unknown"
+        try:
+            return said(version, *server(name), "--version")
+        except Skip:
+            return "unknown"
 
     version = r"(\d+\.\d+\.\d+)"
     virtual = said(r"Hypervisor vendor: +(.+)", "lscpu")

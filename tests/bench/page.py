@@ -21,7 +21,7 @@ CAUSES = {
     "Reads": "Reads: a majority must confirm a linearizable read. That explains most of the gap, "
              "but not all: [one voter](#one-voter-beside-one-redis) is behind too.",
     "Large tables": "Memory: a lease needs memory for its fencing token and two indexes.",
-    "Python": "Python: a few threads make only small batches.",
+    "Python": "Python: a few threads have few writes under way, so fewer writes share a sync.",
     "Renewals": "Renewals: Tenure syncs each on a majority.",
 }
 

@@ -1,4 +1,4 @@
-"""etcd and Redis as they are measured: the programs of Debian 13, from the root of peers-root."""
+"""etcd and Redis as they are measured: the programs that were given, or else those of Debian 13."""
 import contextlib
 import functools
 import glob
@@ -9,6 +9,22 @@ import tempfile
 from bed import ROOT, load_command, measure
 from harness import Skip, check, free_port, wait_until
 
+given: dict[str, str] = {}  # the path of each program that the command line has named
+
+
+def choose(etcd: str | None, redis: str | None) -> None:
+    """Takes the programs at these paths, and prepares Debian's in place of a missing one."""
+    if etcd:
+        given["etcd"] = os.path.abspath(etcd)
+    if redis:
+        given["redis-server"] = os.path.abspath(redis)
+        given["redis-cli"] = os.path.join(os.path.dirname(given["redis-server"]), "redis-cli")
+    for name, path in given.items():
+        if not (os.path.isfile(path) and os.access(path, os.X_OK)):
+            raise SystemExit(f"bench: there is no program {name} at {path}")
+    if not (etcd and redis):
+        peers_root()  # Making it must not count against a case.
+
 
 @functools.cache
 def peers_root():
@@ -18,7 +34,9 @@ def peers_root():
 
 
 def server(name):
-    """The command that runs the program on this machine, with the libraries of its root."""
+    """The command that runs the program on this machine, with the libraries of its root if any."""
+    if name in given:
+        return [given[name]]
     if (root := peers_root()) is None:
         raise Skip(f"{name} is missing, since tests/bench/peers-root has failed")
     loader = glob.glob(f"{root}/usr/lib/*-linux-*/ld-linux*")[0]
