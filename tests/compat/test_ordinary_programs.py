@@ -20,7 +20,7 @@ from harness import check
 from http_api import port_of
 from redis_port import Error, Wire
 
-RELEASES = ("81c30afd", "a0266260", "7d1e4b66", "8dd0ffa9", "a9c02cde")
+RELEASES = ("81c30afd", "a0266260", "7d1e4b66", "8dd0ffa9", "a9c02cde", "3ff5ca43")
 TTL = {"ttl_ms": 600_000}
 PAUSES_S = (0, 0, 0, 0.02, 0.05, 0.3)  # after the longest, a connection counts as idle
 THREADS = 3

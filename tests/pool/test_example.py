@@ -1,17 +1,18 @@
-"""The example gateway as its guide runs it: two processes and real containers."""
+"""The pool's examples as their guides run them, with real containers."""
 import contextlib
 import http.client
 import os
+import pathlib
 import subprocess
 import sys
 
 import pytest
 
 from engines import DockerEngine, environment
-from harness import Cluster, check, free_port, wait_until
+from harness import Cluster, Skip, check, free_port, wait_until
 
-GATEWAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "python",
-                       "examples", "gateway.py")
+ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
+GATEWAY = os.path.join(ROOT, "client", "python", "examples", "gateway.py")
 
 
 def get(port, path):
@@ -51,3 +52,21 @@ def case_example():
         start(100)
         wait_until(lambda: not engine.containers(), "the orphan is reaped", 60, 0.3)
     return "shared, shut down, adopted and reaped"
+
+
+@pytest.mark.engine
+@pytest.mark.timeout(600)
+def case_first_pool_on_docker():
+    """The program under "Docker" in sandbox-pool.md, with a pool name of this run."""
+    page = pathlib.Path(ROOT, "docs/sandbox-pool.md").read_text("utf-8")
+    program = page.split("## Docker\n")[1].split("```py\n")[1].split("```")[0]
+    with DockerEngine() as engine, Cluster(1) as cluster:
+        if subprocess.run([f"{ROOT}/tests/container/base", "debian:trixie-slim"]).returncode != 0:
+            raise Skip("there is no image of Debian")
+        check('"first-steps"' in program, "the program has another pool name")
+        program = program.replace("first-steps", engine.name)
+        done = subprocess.run([sys.executable, "-B", "-c", program],
+                              env=environment(TENURE_SOCKET=cluster.nodes[0].socket_path),
+                              capture_output=True, text=True, timeout=120, check=False)
+        check((done.returncode, done.stdout) == (0, "hello\n"), f"the program has failed: {done}")
+        check(not engine.containers(), "the program has left a container")
