@@ -54,7 +54,7 @@ static const struct rule {
      "would grant the same keys."},
     {"states_differ", true, "digest_equal", SIGN_NO, 0, "digest_compared_index",
      "The voters' copies of the lease table differ.",
-     "Copy all data directories before you change anything. Then see troubleshooting.md, "
+     "Copy all data directories before you change anything. Then see disasters.md, "
      "\"Replicas differ\"."},
     {"members_full", true, "members_full", SIGN_YES, 0, "members",
      "The cluster has its maximum number of members. A new node must wait until a sidecar has "

@@ -12,7 +12,7 @@
 #include "fsm/base/check.h"
 
 #define PATH_LEN 4096u
-#define UNDO     "see troubleshooting.md, A recovery by mistake"
+#define UNDO     "see disasters.md, A recovery by mistake"
 
 /* The log cuts a text at 320 bytes, of which a refusal to start needs 30 for the generation. */
 static const struct {
@@ -25,7 +25,7 @@ static const struct {
                               "was a mistake, " UNDO},
     [SUPERSEDED_TWICE] = {"twice",
                           "the cluster was recovered twice, here and elsewhere: choose one of the "
-                          "two and recover that once more, as in troubleshooting.md, Keep one "
+                          "two and recover that once more, as in disasters.md, Keep one "
                           "side. When `tenure list` there shows your leases, empty the directories "
                           "of all others and let them join"},
     [SUPERSEDED_LEADERLESS] = {"leaderless",

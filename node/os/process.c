@@ -32,7 +32,7 @@ void process_correct_umask(void)
     (void)umask((inherited & (S_IRWXG | S_IRWXO)) | S_IWGRP | S_IWOTH);
 }
 
-static sigset_t only_hangup(void)
+static sigset_t only_sighup(void)
 {
     sigset_t set;
     (void)sigemptyset(&set);
@@ -56,16 +56,16 @@ void process_reset_signals(void)
     }
     (void)signal(SIGTERM, on_early_stop);
     (void)signal(SIGINT, on_early_stop);
-    sigset_t blocked = only_hangup();
+    sigset_t blocked = only_sighup();
     (void)sigprocmask(SIG_SETMASK, &blocked, NULL);
 }
 
 /* Linux keeps a blocked signal pending even if it is ignored. So the node can notice SIGHUP without
  * a handler, which would interrupt system calls. */
-bool process_take_hangup(void)
+bool process_take_sighup(void)
 {
-    sigset_t hangup = only_hangup();
-    return sigtimedwait(&hangup, NULL, &(struct timespec){0}) == SIGHUP;
+    sigset_t sighup = only_sighup();
+    return sigtimedwait(&sighup, NULL, &(struct timespec){0}) == SIGHUP;
 }
 
 int process_notify_started(void)

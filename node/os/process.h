@@ -19,7 +19,7 @@ void process_correct_umask(void);
 void process_reset_signals(void);
 
 /* Returns true if SIGHUP has arrived since the last call. Needs process_reset_signals(). */
-bool process_take_hangup(void);
+bool process_take_sighup(void);
 
 /* Sends READY=1 to the supervisor that NOTIFY_SOCKET names, if any; see sd_notify(3). Returns 0 or
  * an errno. */

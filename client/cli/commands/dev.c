@@ -92,6 +92,7 @@ static enum exit_code start(struct cli *cli, struct dev *dev);
 static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
 static bool make_directories(const char *dir);
+static bool hide_from_git(const char *directory, const char *patterns);
 static bool node_open(struct dev *dev, unsigned number, bool create);
 static bool choose_socket(const struct dev *dev, struct dev_node *node);
 static bool path_of(char *out, const char *directory, const char *name);
@@ -204,7 +205,9 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
         (void)unlink(dev->nodes[i].token_file);
     }
     if (dev->remote != NULL) {
-        code = dev_token_make(cli, first->client, dev->client_token, dev->until_ns);
+        code = hide_from_git(dev->dir, "/.gitignore\n/" CLIENT_TOKEN)
+                   ? dev_token_make(cli, first->client, dev->client_token, dev->until_ns)
+                   : EXIT_CODE_INTERNAL;
     }
     if (code == EXIT_CODE_DONE) {
         show(cli, dev);
@@ -368,6 +371,15 @@ static bool make_directories(const char *dir)
     return true;
 }
 
+/* People try Tenure inside their projects, where `git add` would find the CA's key and the token.
+ * A .gitignore that is there already may be the user's, and so stays as it is. */
+static bool hide_from_git(const char *directory, const char *patterns)
+{
+    char path[PATH_MAX];
+    return path_of(path, directory, ".gitignore") &&
+           (access(path, F_OK) == 0 || write_line(path, patterns));
+}
+
 static bool node_open(struct dev *dev, unsigned number, bool create)
 {
     struct dev_node *node = &dev->nodes[number - 1];
@@ -401,10 +413,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         complain(node->directory, strerror(errno));
         return false;
     }
-    /* People try Tenure inside their projects, and the data has the key of the cluster's CA. */
-    char ignored[PATH_MAX];
-    if (!path_of(ignored, node->directory, ".gitignore") ||
-        (access(ignored, F_OK) != 0 && !write_line(ignored, "*"))) {
+    if (!hide_from_git(node->directory, "*")) {
         return false;
     }
     struct tenure_options options = {.socket = node->socket, .deadline_ms = WRITE_MS_MAX};

@@ -245,3 +245,7 @@ def case_dev_remote():
         policy = json.loads(expect("access show --json --socket dev/1/api.sock", 0, "dev")[0])
         check([row["kind"] for row in policy["policy"]].count("token") == 1, f"{policy}")
         check(os.stat(f"{shell.folder}/dev/client.token").st_mode & 0o777 == 0o600, "not secret")
+        if shutil.which("git", path=os.defpath):
+            shell.run("git init")
+            added = shell.run("git ls-files -o --exclude-standard dev | cat")
+            check(added == (0, []), f"git would add {added}")
