@@ -1,5 +1,6 @@
 # Alert rules for Tenure. `critical`: leases cannot be granted or renewed, or the state is in doubt.
 # `warning`: the cluster serves, but needs attention. `tenure doctor` on the node says what to do.
+# The manual explains each alert in monitoring.md, "Alerts".
 groups:
   - name: tenure
     rules:
