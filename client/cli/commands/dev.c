@@ -92,7 +92,7 @@ static enum exit_code start(struct cli *cli, struct dev *dev);
 static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
 static bool make_directories(const char *dir);
-static bool hide_from_git(const char *directory, const char *patterns);
+static void hide_from_git(const char *directory, const char *pattern);
 static bool node_open(struct dev *dev, unsigned number, bool create);
 static bool choose_socket(const struct dev *dev, struct dev_node *node);
 static bool path_of(char *out, const char *directory, const char *name);
@@ -205,9 +205,10 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
         (void)unlink(dev->nodes[i].token_file);
     }
     if (dev->remote != NULL) {
-        code = hide_from_git(dev->dir, "/.gitignore\n/" CLIENT_TOKEN)
-                   ? dev_token_make(cli, first->client, dev->client_token, dev->until_ns)
-                   : EXIT_CODE_INTERNAL;
+        code = dev_token_make(cli, first->client, dev->client_token, dev->until_ns);
+    }
+    if (access(dev->client_token, F_OK) == 0) {
+        hide_from_git(dev->dir, "/" CLIENT_TOKEN);
     }
     if (code == EXIT_CODE_DONE) {
         show(cli, dev);
@@ -372,12 +373,14 @@ static bool make_directories(const char *dir)
 }
 
 /* People try Tenure inside their projects, where `git add` would find the CA's key and the token.
- * A .gitignore that is there already may be the user's, and so stays as it is. */
-static bool hide_from_git(const char *directory, const char *patterns)
+ * A .gitignore that is there already may be the user's, and so stays as it is. One that cannot be
+ * written is reported, but does not keep the cluster from starting. */
+static void hide_from_git(const char *directory, const char *pattern)
 {
     char path[PATH_MAX];
-    return path_of(path, directory, ".gitignore") &&
-           (access(path, F_OK) == 0 || write_line(path, patterns));
+    if (path_of(path, directory, ".gitignore") && access(path, F_OK) != 0) {
+        (void)write_line(path, pattern);
+    }
 }
 
 static bool node_open(struct dev *dev, unsigned number, bool create)
@@ -413,9 +416,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         complain(node->directory, strerror(errno));
         return false;
     }
-    if (!hide_from_git(node->directory, "*")) {
-        return false;
-    }
+    hide_from_git(node->directory, "*");
     struct tenure_options options = {.socket = node->socket, .deadline_ms = WRITE_MS_MAX};
     struct tenure_failure failure;
     if (tenure_client_create(&options, &node->client, &failure) != TENURE_ERROR_NONE) {

@@ -248,4 +248,4 @@ def case_dev_remote():
         if shutil.which("git", path=os.defpath):
             shell.run("git init")
             added = shell.run("git ls-files -o --exclude-standard dev | cat")
-            check(added == (0, []), f"git would add {added}")
+            check(added == (0, ["dev/.gitignore"]), f"git would add {added}")
