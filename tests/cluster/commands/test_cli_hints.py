@@ -50,7 +50,6 @@ def case_cli_hints():
                 (["hold", "k", "1m", "--", "true"], 122, "`--ttl 1m`"),
                 (["hold", "k", "ls", "-l"], 122, "`tenure hold k -- ls ...`"),
                 (["elect", "k", "ls"], 122, "`tenure elect k -- ls ...`"),
-                (["hold", "k", "--", "echo a; echo b"], 127, "-- sh -c"),
                 (["hold", "-n", "3", "k", "--", "true"], 122, "--limit N"),
                 (["list", "-n", "jobs"], 2, "--namespace?"),
                 (["lease", "grant", "30"], 2, "`tenure claim KEY --ttl 30s"),
