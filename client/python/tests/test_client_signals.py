@@ -247,8 +247,9 @@ def test_a_handler_may_call_on_top_of_a_running_call(client: Client, handler: An
     sender.start()
     tokens = {}
     try:
-        for number in range(200):
-            outcome = client.take(f"outer-{number}", ttl_ms=60_000)
+        # On a fast machine, 200 calls can end before ten signals have been sent.
+        while len(tokens) < 200 or (len(inner) < 10 and len(tokens) < 20_000):
+            outcome = client.take(f"outer-{len(tokens)}", ttl_ms=60_000)
             tokens[outcome.key] = outcome.token
     finally:
         stop.set()
@@ -256,7 +257,7 @@ def test_a_handler_may_call_on_top_of_a_running_call(client: Client, handler: An
     assert len(inner) >= 10
     held = {lease.key: lease.token for lease in client.leases()}
     assert {key: held[key] for key in tokens} == tokens
-    assert len(set(held.values())) == len(held) == 200 + len(inner)
+    assert len(set(held.values())) == len(held) == len(tokens) + len(inner)
 
 
 @pytest.mark.parametrize("goes_on", [False, True])
