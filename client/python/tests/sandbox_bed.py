@@ -174,6 +174,16 @@ async def warm(pool, *pair):
     return sandbox
 
 
+def run_on(new_loop, work):
+    """Python 3.10 has no `asyncio.Runner`, and its `asyncio.run` cannot choose the loop."""
+    with contextlib.closing(new_loop()) as loop:
+        try:
+            return loop.run_until_complete(work)
+        finally:
+            loop.run_until_complete(loop.shutdown_asyncgens())
+            loop.run_until_complete(loop.shutdown_default_executor())
+
+
 def on_faces(*faces):
     """Makes a test of `async def test(bed)`. `AsyncPool` also runs on uvloop."""
     kinds = [pytest.param(face, asyncio.new_event_loop, id=face.__name__) for face in faces]
@@ -196,8 +206,7 @@ def on_faces(*faces):
 
         @pytest.mark.parametrize("face, new_loop", kinds)
         def run(face, new_loop):
-            with asyncio.Runner(loop_factory=new_loop) as runner:
-                runner.run(play(face))
+            run_on(new_loop, play(face))
         return run
     return decorate
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 import uvloop
-from sandbox_bed import ID, IDENTITY, PAIR
+from sandbox_bed import ID, IDENTITY, PAIR, run_on
 
 from tenure import InvalidError
 from tenure.sandbox import BackendError, DockerBackend, Layout, Mount, SandboxError, Spec
@@ -65,10 +65,9 @@ def scripted_run(script):
 @pytest.mark.parametrize("count", [1, 100])  # the second is more than a pipe holds
 def test_docker_can_open_its_standard_input_on_any_loop(tmp_path, new_loop, count):
     env = {f"A{number}": "b" * 10_000 for number in range(count)}
-    with asyncio.Runner(loop_factory=new_loop) as runner:
-        for script in ("true", f"cat /dev/stdin >{tmp_path}/env"):
-            with pytest.raises(BackendError):
-                runner.run(scripted_run(script).create(ID, IDENTITY, spec=Spec(env=env)))
+    for script in ("true", f"cat /dev/stdin >{tmp_path}/env"):
+        with pytest.raises(BackendError):
+            run_on(new_loop, scripted_run(script).create(ID, IDENTITY, spec=Spec(env=env)))
     assert dict(line.split("=") for line in (tmp_path / "env").read_text().split()) == env
 
 
