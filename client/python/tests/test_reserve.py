@@ -215,7 +215,11 @@ class Books:
     def use(self) -> None:
         """Comes and goes; whoever is let in must find the sandbox untouched until it goes."""
         try:
-            for _ in range(ROUNDS):
+            # On a busy machine, all rounds can be over before the reaper has had its turn.
+            end_s = time.monotonic() + WAIT_S
+            while self.served + self.refused < ROUNDS or (
+                self.stops == 0 and time.monotonic() < end_s
+            ):
                 self.users += 1
                 if self.keeper.reusable("box") or self.keeper.claim("box", ttl_ms=LONG_MS).ok:
                     stops = self.stops
@@ -263,6 +267,6 @@ def test_nobody_is_handed_what_is_being_stopped(hasty: None) -> None:
             reaped += books.reap()
         user.join(WAIT_S)
         assert books.failure is None
-        assert reaped > 0 and books.served > 0 and books.served + books.refused == ROUNDS
+        assert reaped > 0 and books.served > 0 and books.served + books.refused >= ROUNDS
         assert books.hurt == 0
         assert books.reap()  # now it is idle in any case
