@@ -194,6 +194,24 @@ async def test_a_turn_after_the_handover_restarts_the_idle_time(world, fleet, is
     assert await fleet.owner() and not fleet.stops
 
 
+@pytest.mark.parametrize("leaves", [False, True], ids=["stays", "leaves"])
+async def test_a_pool_that_claims_a_sandbox_back_counts_the_later_turns_of_others(
+        world, fleet, leaves):
+    settings = {"idle_timeout_ms": 55_000, "reconcile_interval_ms": 10_000}
+    first, second, _ = [await fleet.pool(**settings) for _ in range(3)]
+    turn = await first.acquire(*PAIR)
+    await warm(second)
+    await world.at(1000)
+    await turn.release()
+    await world.at(9000)
+    await warm(second)
+    await second.shutdown(stop="last")
+    await (first.shutdown(stop="last") if leaves else first.reconcile())
+    await world.at(90_000)
+    [(stopped_ms, _)] = fleet.stops
+    assert 64_000 <= stopped_ms <= 74_000
+
+
 async def test_the_record_of_a_sandbox_that_is_gone_is_released(world, fleet):
     leaving, _ = await gateways(fleet, 2)
     await leaving.shutdown(stop=False)
