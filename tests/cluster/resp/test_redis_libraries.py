@@ -23,7 +23,10 @@ from redis_port import (BUILD, Error, Wire, current_server, redis_cluster, redis
                         version_of)
 
 pytestmark = pytest.mark.timeout(900)  # the first case of a language installs its libraries
-each_language = pytest.mark.parametrize("language", list(LIBRARIES))
+# A Java case starts ten JVMs. Several such cases at once would starve each other.
+each_language = pytest.mark.parametrize("language", [
+    pytest.param(name, marks=[pytest.mark.xdist_group(name)] if name == "java" else [])
+    for name in LIBRARIES])
 
 PASSWORD = "a-password-for-these-locks"
 MINUTE_MS = 60_000
