@@ -105,12 +105,24 @@ def seconds_left(node):
     return {lease["token"]: lease["ms_left"] / 1000 for lease in leases}
 
 
-def check_shut_out(remote, left_s):
-    """Each client has missed a renewal, and the old file has got none through."""
+def not_shut_out(remote, node):
+    """The clients that have missed no renewal, or have got one through with the old file, and the
+    seconds that their leases have left."""
+    left_s, found = seconds_left(node), {}
     for client in remote.clients:
         own_s = [left_s.get(hold.token, 0) for hold in remote.holds if hold.client is client]
-        check(min(own_s) < TTL_S - RENEWAL_S and max(own_s) < TTL_S - GAP_S / 2,
-              f"{client.name} was not shut out: its leases have {own_s} s left")
+        if min(own_s) >= TTL_S - RENEWAL_S or max(own_s) >= TTL_S - GAP_S / 2:
+            found[client.name] = own_s
+    return found
+
+
+def check_shut_out(remote, node):
+    """Node.js renews all its leases at once. If it did so just before the gap, no renewal falls
+    into the gap, so the gap must last a little longer."""
+    if not_shut_out(remote, node):
+        time.sleep(RENEWAL_S - GAP_S + 0.3)
+        found = not_shut_out(remote, node)
+        check(not found, f"not shut out, with these seconds left: {found}")
 
 
 def run(cluster, node, *words):
@@ -158,10 +170,9 @@ def case_holders_outlast_a_new_root(connections):
         new = Token(voter, "workers")
         pathlib.Path(sidecar.folder, "token").write_text(invite(cluster, voter), "ascii")
         time.sleep(max(arrival_s - time.monotonic(), 0))
-        left_s = seconds_left(voter)
-        os.replace(new.path, old.path)
         if connections == "cut":
-            check_shut_out(remote, left_s)
+            check_shut_out(remote, voter)
+        os.replace(new.path, old.path)
         change(voter, "revoke_token", value=old.id)
         for invitation in old_invitations:
             run(cluster, voter, "cluster", "revoke", invitation["invite_id"])
