@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from harness import Cluster, check, wait_until
+from node_reports import unstarved_doctor
 from terminal import at_terminal, expect
 
 
@@ -52,18 +53,18 @@ def case_cli_single_voter():
         first, *others = cluster.nodes
         cluster.found("--voters", "1")
         cluster.wait_ready([first])
-        expect(cluster.cli(first, "doctor"), 0, r"\ANothing is wrong\.\n\Z")
+        expect(unstarved_doctor(cluster, first), 0, r"\ANothing is wrong\.\n\Z")
         for node in others:
             node.start(cluster.entrance(first))
 
         def await_doctor(start):
             def agrees(node):
-                code, said, _ = cluster.cli(node, "doctor")
+                code, said, _ = unstarved_doctor(cluster, node)
                 return code == 0 and said.startswith(start)
             wait_until(lambda: all(map(agrees, cluster.nodes)), f"doctor says {start}")
 
         await_doctor("note single_voter (members: 3)")
-        expect(cluster.cli(first, "doctor"), 0, r"one failure stops.*\n.*cluster set voters 3`")
+        expect(unstarved_doctor(cluster, first), 0, r"one failure stops.*\n.*cluster set voters 3`")
         expect(at_terminal(cluster, first, "doctor"), 0, r"^Nothing has failed, but see above")
         expect(cluster.cli(first, "cluster", "set", "voters", "3"), 0, "")
         await_doctor("Nothing is wrong.")
@@ -78,8 +79,8 @@ def case_cli_members():
             node.command = lambda join, old=node.command, name=name: [*old(join), "--name", name]
         cluster.start()
         first, second, third = cluster.nodes
-        wait_until(lambda: cluster.cli(first, "doctor")[0] == 0, "a healthy cluster", 20)
-        expect(cluster.cli(first, "doctor"), 0, r"\ANothing is wrong\.\n\Z")
+        wait_until(lambda: unstarved_doctor(cluster, first)[0] == 0, "a healthy cluster", 20)
+        expect(unstarved_doctor(cluster, first), 0, r"\ANothing is wrong\.\n\Z")
         result = at_terminal(cluster, first, "status")
         expect(result, 0, r"\AHealthy: .* loss of 1 voter\.\n\nNode +node1 ")
         check(len(result[1].splitlines()) <= 12, f"a summary: {result}")

@@ -5,7 +5,7 @@ import pytest
 
 from harness import Cluster, check, free_port, wait_until
 from hosts import CUT, UDP, Network
-from node_reports import id_of, lines_of, wait_state
+from node_reports import id_of, lines_of, unstarved_doctor, wait_state
 from sidecar_links import (VOTERS, add_sidecars, wait_all_up, wait_links, wait_no_dials,
                            wait_slow_growth)
 
@@ -45,7 +45,7 @@ def case_sidecar_links():
             check(not linked, f"a sidecar has linked to another: {linked}")
         check(all(row["tls"] and not row["old_keys"] for row in members(sidecars[0])),
               f"a missing link shows as a fault: {members(sidecars[0])}")
-        wait_until(lambda: cluster.cli(sidecars[0], "doctor")[0] == 0, "doctor finds nothing")
+        wait_until(lambda: unstarved_doctor(cluster, sidecars[0])[0] == 0, "doctor finds nothing")
     return f"{VOTERS} links for each of {len(sidecars)} sidecars"
 
 

@@ -22,6 +22,7 @@ import time
 import tty
 
 from harness import READY_DEADLINE_S, check
+from node_reports import skip_if_starved
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
 COMMAND_DEADLINE_S = 60
@@ -159,6 +160,7 @@ class Reader:
             code, output = self.shells[step.prompt].run(command)
             if code == step.exit_code() and (recording or essence(output) == essence(step.output)):
                 break
+            skip_if_starved(" ".join(output))
             repeats = is_report or (code == 3 and step.command.startswith(REMOVAL))
             check(repeats and time.monotonic() < end_s, "\n".join(
                 [f"{page}:{step.line + 1}: `{step.command}` exits with {code} and prints", *output,

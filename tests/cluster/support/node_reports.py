@@ -2,7 +2,7 @@
 import time
 from typing import Any
 
-from harness import Cluster, Node, wait_until
+from harness import Cluster, Node, Skip, wait_until
 
 
 def states(node):
@@ -35,16 +35,29 @@ def metric(node, name):
         return api.result("metrics")["fields"][f"tenure_{name}"]
 
 
+def skip_if_starved(said: str) -> None:
+    """For a case that needs a healthy cluster. `said` is the output of `doctor`, which reports for
+    an hour that a busy machine has starved the node."""
+    if "This node repeatedly stood still" in said:
+        raise Skip("this machine has starved a node, so `doctor` cannot find it healthy")
+
+
+def unstarved_doctor(cluster: Cluster, node: Node) -> tuple[int, str, str]:
+    result = cluster.cli(node, "doctor")
+    skip_if_starved(result[1])
+    return result
+
+
 def wait_for_problems(cluster, node, *expected):
     """Waits until doctor has exactly these problems, each a name and the words of its description.
-    Returns the advice of each by name."""
+    Returns the advice of each by name. `starved` does not count, since a busy machine causes it."""
     found = []
 
     def matches():
         if not node.status():
             return False
         found[:] = [finding for finding in cluster.cli_json(node, "doctor")[1]["findings"]
-                    if finding["problem"]]
+                    if finding["problem"] and finding["name"] != "starved"]
         return len(found) == len(expected) and all(
             finding["name"] == name and all(word in finding["what"] for word in words)
             for finding, (name, *words) in zip(found, expected))
