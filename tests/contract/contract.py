@@ -208,8 +208,8 @@ class Player:
     def most_keys(self):
         keys = [self.key() for _ in range(10000)]
         outcomes = self.many(keys, "GRANTED")
-        tokens = [outcome["token"] for outcome in outcomes]
-        expect(tokens == sorted(set(tokens)), "tokens do not grow in the order of the keys")
+        # They need several commands, which a change of leader can reorder.
+        expect(len({outcome["token"] for outcome in outcomes}) == len(keys), "keys share a token")
         for name, expected in (("renew", "RENEWED"), ("release", "RELEASED"),
                                ("release", "NOT_OWNER"), ("renew", "LAPSED")):
             self.many(keys, expected, name)
