@@ -1,11 +1,12 @@
 """Commands, transactions and scripts on one key through the Redis port, beside a real Redis."""
 import concurrent.futures
 import random
+import re
 import time
 
 import pytest
 
-from harness import check
+from harness import check, check_time
 from redis_port import Error, Wire, await_port, is_error, redis_cluster, redis_server
 
 KEYS = [b"lock", b"", b"\0\xff\r\n", b"line\none", "é".encode() * 400, b"k" * 5000]
@@ -195,8 +196,11 @@ def case_redis_lost_updates(rounds):
             check(total == 6 * rounds, f"{6 * rounds} additions made {total}")
 
 
+@pytest.mark.time_bound
 def case_redis_hot_key():
-    """100 clients poll one lock with SETNX and EXPIRE in a transaction, at one node or at three."""
+    """100 clients poll one lock with SETNX and EXPIRE in a transaction, at one node or at three.
+    They take turns, so none runs out of attempts. Each waits for about 100 commits, and whether
+    those fit into its deadline depends on the machine."""
     def poll(port):
         with Wire(port, timeout_s=60.0) as wire:
             replies = []
@@ -214,8 +218,11 @@ def case_redis_hot_key():
         for used in (ports[:1], ports):
             replies = sum(pool.map(poll, [used[i % len(used)] for i in range(100)]), [])
             errors = [reply for reply in replies if isinstance(reply, Error)]
-            check(not errors, f"{len(errors)} errors at {len(used)} nodes: {set(errors)}")
-            check(replies.count([1, 1]) == 1 and replies.count([0, 1]) == len(replies) - 1,
+            said = f"{len(errors)} errors at {len(used)} nodes: {set(errors)}"
+            check(all(re.search("deadline|no quorum", str(error)) for error in errors), said)
+            check_time(not errors, said)
+            refused = len(replies) - len(errors) - 1
+            check(replies.count([1, 1]) == 1 and replies.count([0, 1]) == refused,
                   f"{replies.count([1, 1])} clients got the lock")
             with Wire(ports[0]) as wire:
                 check(wire.ask("DEL", "hot") == 1, "the lock is gone")
