@@ -196,11 +196,13 @@ class World(selectors.DefaultSelector):
 
 
 @pytest.fixture
-def world(monkeypatch):
+def world(monkeypatch, caplog):
     made, thread, read = World(), threading.get_ident(), time.clock_gettime_ns
     # Threads that other tests have left, such as a shared node's, keep the real clock.
     monkeypatch.setattr(time, "clock_gettime_ns", lambda clock: (
         made.now_ns if threading.get_ident() == thread else read(clock)))
+    # Their logs are not this test's either. A keeper may report a loss long after its own test.
+    monkeypatch.setattr(caplog.handler, "filters", [lambda record: record.thread == thread])
     private_random().seed(0)  # for the pauses between retries
     made.node = made.add_node()
     try:
