@@ -7,6 +7,7 @@ import time
 import pytest
 
 from harness import check, check_time
+from node_reports import metric
 from redis_port import Error, Wire, await_port, is_error, redis_cluster, redis_server
 
 KEYS = [b"lock", b"", b"\0\xff\r\n", b"line\none", "é".encode() * 400, b"k" * 5000]
@@ -196,11 +197,16 @@ def case_redis_lost_updates(rounds):
             check(total == 6 * rounds, f"{6 * rounds} additions made {total}")
 
 
+def count_reads(cluster):
+    """Each attempt of a transaction begins with a read."""
+    return sum(metric(node, "reads_total") for node in cluster.nodes)
+
+
 @pytest.mark.time_bound
 def case_redis_hot_key():
     """100 clients poll one lock with SETNX and EXPIRE in a transaction, at one node or at three.
-    They take turns, so none runs out of attempts. Each waits for about 100 commits, and whether
-    those fit into its deadline depends on the machine."""
+    They take turns, so each needs about one attempt for each node. It waits for about 100 commits,
+    and whether those fit into its deadline depends on the machine."""
     def poll(port):
         with Wire(port, timeout_s=60.0) as wire:
             replies = []
@@ -216,7 +222,10 @@ def case_redis_hot_key():
         for port in ports:
             await_port(port)
         for used in (ports[:1], ports):
+            before = count_reads(cluster)
             replies = sum(pool.map(poll, [used[i % len(used)] for i in range(100)]), [])
+            attempts = (count_reads(cluster) - before) / len(replies)
+            check(attempts < 2 * len(used), f"{attempts:.1f} attempts each at {len(used)} nodes")
             errors = [reply for reply in replies if isinstance(reply, Error)]
             said = f"{len(errors)} errors at {len(used)} nodes: {set(errors)}"
             check(all(re.search("deadline|no quorum", str(error)) for error in errors), said)
