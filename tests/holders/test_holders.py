@@ -91,4 +91,5 @@ def case_holders(path_name, fault_name, pytestconfig):
         trial.conclude()
     return (f"{sum(bool(hold.token) for hold in trial.holds)} of {len(trial.holds)} entered; "
             f"{told} were told of a loss; "
-            f"done {time.monotonic() - trial.fault_s:.1f} s after the fault")
+            f"done {time.monotonic() - trial.fault_s:.1f} s after the fault; "
+            f"a process waited {trial.starvation.worst_s:.1f} s of 10 for a processor")
