@@ -20,6 +20,7 @@ tenure_library(raft-wire SOURCES
 )
 tenure_library(raft-guard SOURCES
     guard/guard.c
+    guard/guard_configurations.c
     guard/guard_election.c
     guard/guard_log.c
     guard/guard_progress.c

@@ -80,6 +80,7 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
         append->len += entries[idx].buf.len;
     }
     log_history_append(guard->history, guard->next_index, entries, n);
+    guard_configurations_append(guard, guard->next_index, entries, n);
     guard->next_index += n;
     append->last_index = guard->next_index - 1;
     guard->pending_entries += n;
@@ -112,6 +113,7 @@ void guard_forget_entries(struct guard *guard, raft_index index)
     }
     guard->next_index = index;
     log_history_append(guard->history, index, NULL, 0);
+    guard_configurations_truncate(guard, index);
 }
 
 /* Notes that the log loses its entries from `index` on. Libraft calls this before every append and

@@ -99,6 +99,7 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
     guard->recv(&guard->io, message);
     guard->commit_notice = false;
     guard->stale = false;
+    guard_correct_rollback(guard);
     return true;
 }
 

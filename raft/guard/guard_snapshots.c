@@ -8,6 +8,14 @@
  * not sent. */
 #define GUARD_GETS_MAX 8u
 
+void guard_put_complete(struct guard_put *put, int status)
+{
+    struct raft_io_snapshot_put *outer = put->outer;
+    raft_configuration_close(&put->corrected.configuration);
+    free(put);
+    outer->cb(outer, status);
+}
+
 static void on_put_done(struct raft_io_snapshot_put *inner, int status)
 {
     struct guard_put *put = inner->data;
@@ -21,29 +29,13 @@ static void on_put_done(struct raft_io_snapshot_put *inner, int status)
         guard_fail_io(guard, status, "writing a snapshot");
         return;
     }
-    struct raft_io_snapshot_put *outer = put->outer;
     if (status == 0 && put->install_index > guard->persisted_index) {
         guard->persisted_index = put->install_index;
     }
     list_remove(&put->link);
-    free(put);
     /* While closing, libraft does not restore an installed snapshot, and frees it only if the write
      * was cancelled. */
-    outer->cb(outer, guard->closing ? RAFT_CANCELED : status);
-}
-
-/* Returns true if the snapshot covers a configuration entry but holds an older configuration.
- * Libraft applies a configuration in a separate event after the step that applied the entry, and
- * may take a snapshot after any event. When one step applies two configurations, as after a
- * restart, a snapshot after the first event covers both entries but lacks the second configuration.
- * A node that installed it would use the old one until the next change. */
-static bool guard_snapshot_is_between(const struct guard *guard,
-                                      const struct raft_snapshot *snapshot)
-{
-    const struct raft *raft = guard_raft(guard);
-    return guard_has_workaround(guard, GUARD_WORKAROUND_BETWEEN) &&
-           raft->configuration_uncommitted_index != 0 &&
-           raft->configuration_uncommitted_index <= snapshot->index;
+    guard_put_complete(put, guard->closing ? RAFT_CANCELED : status);
 }
 
 static void guard_put_start(struct guard *guard, struct guard_put *put)
@@ -67,10 +59,6 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
                           const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
 {
     struct guard *guard = guard_of(io);
-    if (trailing > 0 && guard_snapshot_is_between(guard, snapshot)) {
-        guard->stats.snapshots_delayed++;
-        return RAFT_BUSY; /* libraft drops it, and takes another after its next event */
-    }
     struct guard_put *put = guard_alloc(sizeof(*put));
     req->cb = cb;
     put->outer = req;
@@ -83,6 +71,13 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
         put->install_index = snapshot->index;
         guard_forget_entries(guard, 1);
         guard->next_index = snapshot->index + 1;
+        guard_configurations_begin(guard, snapshot);
+    } else {
+        put->corrected = *snapshot;
+        raft_configuration_init(&put->corrected.configuration);
+        put->snapshot = guard_correct_snapshot(guard, &put->corrected) ? &put->corrected : snapshot;
+        /* The previous snapshot may still be read for a peer. */
+        guard_configurations_compact(guard, guard_raft(guard)->trail.snapshot.index);
     }
     list_init(&put->link);
     list_append(&guard->puts, &put->link);
@@ -168,6 +163,7 @@ static void on_get_done(struct raft_io_snapshot_get *inner, struct raft_snapshot
         guard_get_answer_empty(guard, get);
         return;
     }
+    (void)guard_correct_snapshot(guard, snapshot); /* an earlier release may have stored it */
     guard_get_answer(guard, get, snapshot, false);
 }
 

@@ -353,8 +353,7 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
     }
     const struct guard_stats *guard = guard_stats(replica->guard);
     uint64_t storing = replica->adapter.snapshot != NULL ? 1 : 0;
-    out_stats->snapshots_taken =
-        replica->adapter.snapshots_taken - guard->snapshots_delayed - storing;
+    out_stats->snapshots_taken = replica->adapter.snapshots_taken - storing;
     if (replica->disk != NULL) {
         disk_write_times(replica->disk, &out_stats->disk_write_last_us,
                          &out_stats->disk_write_max_us);

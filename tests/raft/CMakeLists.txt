@@ -14,12 +14,15 @@ tenure_test(replica/test_batch PURE LIBS raft-side)
 
 # What several tests here share, and tests/sim: virtual time, a disk in it, a node on that.
 add_library(raft-bench STATIC
-    disk_node.c fake_clock.c fake_disk.c one_node.c raft_files.c replica_world.c sum_state.c)
+    disk_node.c fake_clock.c fake_disk.c one_node.c raft_files.c replica_world.c sum_state.c
+    voters_check.c)
 target_link_libraries(raft-bench PUBLIC raft-side node-membership)
 tenure_test(guard/test_guard_log PURE LIBS raft-bench)
 tenure_test(guard/test_guard_snapshots PURE LIBS raft-bench)
 tenure_test(guard/test_guard_fail PURE LIBS raft-bench)
 tenure_test(replica/test_replica_members PURE LIBS raft-bench)
+tenure_test(guard/test_guard_configurations PURE LIBS raft-bench)
+tenure_test(replica/test_replica_rollback PURE LIBS raft-bench)
 tenure_test(replica/test_replica_commands PURE LIBS raft-bench)
 tenure_test(replica/test_replica_reads PURE LIBS raft-bench)
 tenure_test(replica/test_replica_clock PURE LIBS raft-bench)
@@ -60,5 +63,5 @@ tenure_case(month LABELS pure SHORT 20000 LONG 2592000 TIMEOUT 480)
 
 tenure_slow(test_disk_full test_disk_restart test_fsck_damage test_fsck_tail test_guard_cluster
     test_log_buffer test_message_codec test_recovery test_replica_chance test_replica_clock
-    test_replica_commands test_replica_disk test_replica_failover test_replica_snapshots
-    test_snapshot_transfer)
+    test_replica_commands test_replica_disk test_replica_failover test_replica_rollback
+    test_replica_snapshots test_snapshot_transfer)

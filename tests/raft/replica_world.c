@@ -9,6 +9,8 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/codec/command_codec.h"
+#include "raft/guard/guard_internal.h"
+#include "raft/replica/replica_internal.h"
 #include "raft/wire/message_codec.h"
 
 #define LATENCY_NS_MIN    100000u
@@ -290,6 +292,9 @@ static void turn(struct world_node *node)
 {
     node->turn_scheduled = false;
     node->turns++;
+    if (node->replica->guard != NULL) {
+        node->replica->guard->options.workarounds &= ~node->world->workarounds_off;
+    }
     uint64_t now_ns = node->world->clock.now_ns;
     replica_turn(node->replica, now_ns);
     replica_view(node->replica, &node->view);
@@ -338,11 +343,13 @@ static void see_members(struct world_node *node, struct roles_member *out_member
         };
     }
     members_for_roles(&node->members, &seen, out_members);
+    unsigned aim = node->world->voters_aimed_at;
+    unsigned setting = (unsigned)fsm_settings(replica_fsm(node->replica))->voters_wanted;
     *out_view = (struct roles_view){
         .self_id = node->node_id,
         .members = out_members,
         .count = seen.configuration_count,
-        .voters_wanted = (unsigned)fsm_settings(replica_fsm(node->replica))->voters_wanted,
+        .voters_wanted = aim != 0 ? aim : setting,
         .standbys_wanted = 2,
         .replace_after_ns = REPLACE_AFTER_MS_DEFAULT * NS_PER_MS,
         .now_ns = seen.now_ns,
@@ -352,7 +359,8 @@ static void see_members(struct world_node *node, struct roles_member *out_member
 /* Returns when to ask again. */
 static uint64_t roles_turn(struct world_node *node)
 {
-    if (!node->view.serving || node->view.transferring || node->world->count == 1) {
+    if (!node->view.serving || node->view.transferring || node->world->count == 1 ||
+        node->world->roles_by_hand) {
         return UINT64_MAX;
     }
     if (node->roles_term != node->view.term) {

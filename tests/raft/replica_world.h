@@ -72,6 +72,9 @@ struct world {
     size_t snapshot_slice_len;
     unsigned tick_ms; /* 0: the setting of the replica, as election_ms */
     unsigned election_ms;
+    unsigned workarounds_off; /* bits of enum guard_workaround */
+    bool roles_by_hand;       /* the leader changes no role by itself */
+    unsigned voters_aimed_at; /* by the leader, whatever the cluster's setting; 0: that setting */
     uint64_t message_len_max; /* of what was sent */
     uint64_t events;
 };
