@@ -103,6 +103,9 @@ void sim_faults_create(struct sim *sim)
     CHECK(faults != NULL);
     sim->faults = faults;
     faults->good_clocks = true;
+    if (sim->config.changes) { /* so frequent that some fall between two changes */
+        faults->snapshot_entries = rng_chance(&sim->rng, 500) ? 4 + rng_below(&sim->rng, 40) : 0;
+    }
     if (!sim->config.faults) {
         return;
     }
