@@ -15,6 +15,7 @@
 
 #include "fsm/snapshot/snapshot.h"
 #include "raft/disk/disk.h"
+#include "raft/recovery/offline_disk.h"
 #include "raft/wire/message_codec.h"
 #include "tests/raft/disk_node.h"
 #include "tests/unit.h"
@@ -300,6 +301,62 @@ static void expect_recovered(const char *dir)
     assert_true(fsm_token(fsm) >= 2 * FLOOR);
     expect_lease(fsm, "own", true, TTL_MS);
     expect_lease(fsm, "del", true, TTL_MS);
+    disk_node_close(&node);
+}
+
+static void on_stored(struct raft_io_snapshot_put *put, int code)
+{
+    assert_int_equal(code, 0);
+    *(bool *)put->data = true;
+}
+
+/* Stores a snapshot of the whole log with the first configuration, and keeps the entries. */
+static void store_outdated_snapshot(const char *dir, const struct recovery_found *found,
+                                    const struct buf *table)
+{
+    struct offline_disk disk;
+    struct disk_detail detail = {""};
+    assert_int_equal(offline_disk_open(&disk, dir, &detail), STATUS_OK);
+    assert_int_equal(offline_disk_start(&disk, found->node_id), STATUS_OK);
+    struct raft_buffer bytes = {.base = table->base, .len = table->len};
+    const struct raft_snapshot snapshot = {.index = found->index,
+                                           .term = found->term,
+                                           .configuration = disk.snapshot.configuration,
+                                           .configuration_index = 1,
+                                           .bufs = &bytes,
+                                           .n_bufs = 1};
+    bool stored = false;
+    struct raft_io_snapshot_put put = {.data = &stored};
+    assert_int_equal(disk.io->snapshot_put(disk.io, 1000, &put, &snapshot, on_stored), 0);
+    while (!stored) {
+        (void)uv_run(&disk.loop, UV_RUN_ONCE);
+    }
+    offline_disk_close(&disk);
+}
+
+/* Releases up to 0.10.0 can have stored such a snapshot. */
+UNIT_WITH(test_recovery__the_log_overrules_the_outdated_voters_of_a_snapshot, disk_node_make_dir,
+          disk_node_remove_dir)
+{
+    const char *dir = *state;
+    struct recovery_found found;
+    struct disk_detail detail = {""};
+    struct buf table;
+    play(dir, &table);
+    set_voters(dir, true);
+    assert_int_equal(recovery_look(dir, &found, &detail), STATUS_OK);
+    store_outdated_snapshot(dir, &found, &table);
+    buf_deinit(&table);
+
+    assert_int_equal(recovery_look(dir, &found, &detail), STATUS_OK);
+    assert_int_equal(found.voter_count, 3);
+    struct disk_node node;
+    assert_int_equal(disk_node_open_at(&node, dir, 0), STATUS_OK);
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    assert_int_equal(replica_members(node.replica, members), 3);
+    struct replica_view view;
+    replica_view(node.replica, &view);
+    assert_false(view.changing);
     disk_node_close(&node);
 }
 
