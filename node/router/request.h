@@ -143,7 +143,7 @@ struct request {
      * if there was none. */
     struct refusal *refusal;
     /* For a request that waits for its key: the time from its arrival until the attempt that
-     * produced the reply was first sent. */
+     * produced the reply was first sent, less 1 % for a remote caller. */
     uint64_t waited_ms;
     /* Owned, or NULL: the withdrawal that this request carries out. For an answered acquire with
      * `stay`, the one to begin if its reply is lost. */

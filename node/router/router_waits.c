@@ -7,6 +7,8 @@
 
 #include "fsm/base/limit.h"
 
+static uint64_t shorten_for_drift(const struct request *request, uint64_t waited_ms);
+
 void router_await(struct router *router, struct request *request, uint64_t now_ns)
 {
     const struct proto_request *asked = request->asked;
@@ -35,7 +37,7 @@ bool waits_on(struct router *router, struct request *request, uint64_t now_ns)
     if (waiter == NULL) {
         return false;
     }
-    request->waited_ms = waiter_waited_ms(waiter);
+    request->waited_ms = shorten_for_drift(request, waiter_waited_ms(waiter));
     if (request->part_one.status != STATUS_OK ||
         !waiters_answered(router->waiters, waiter, &request->outcome_one, now_ns)) {
         return false;
@@ -82,4 +84,12 @@ void waits_next(struct router *router, uint64_t now_ns)
         router->stats.waiting++;
         router_queue_waiter(router, request);
     }
+}
+
+/* Returns the wait that the reply reports. The caller adds it to a time on its own clock, and its
+ * margin of 1 % covers only the TTL. The clock of another host may also have been 1 % slower during
+ * the wait, so a remote caller is told 1 % less. A local one shares this node's clock. */
+static uint64_t shorten_for_drift(const struct request *request, uint64_t waited_ms)
+{
+    return request->asked->op.remote ? waited_ms * 99 / 100 : waited_ms;
 }

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "client/lease/held_lease.h"
 #include "tests/node/router/router_bed.h"
 #include "tests/unit.h"
 
@@ -42,6 +43,47 @@ UNIT_WITH(test_router__a_refusal_is_waited_out, bed_set_up, bed_tear_down)
     assert_int_equal(bed->calls[call].waited_ms, 700); /* its holder counts from there */
     assert_true(slice_equal(bed_holder(bed, "k"), slice_text("a")));
     assert_true(router_idle(bed->router));
+}
+
+/* The counterexample of tests/spin/lease_time.pml with NO_WAIT_MARGIN. The caller's clock is 0.9 %
+ * slower than the node's. Over a long wait, that is far more than the margin of a short TTL. */
+UNIT_WITH(test_router__a_remote_waiter_with_a_slow_clock_gives_up_in_time, bed_set_up,
+          bed_tear_down)
+{
+    const uint64_t wait_ms = 30000;
+    const uint64_t ttl_ms = 1000;
+    const uint64_t caller_ns_per_ms = 991000;
+    struct bed *bed = begin(state);
+    struct held_lease lease;
+    held_lease_init(&lease);
+    uint64_t number = held_lease_ask(&lease, 0, ttl_ms);
+    struct proto_request asked = bed_request(bed, PROTO_METHOD_CLAIM, "k", "a");
+    asked.op.remote = true;
+    asked.op.ttl_ms = ttl_ms;
+    asked.wait_ms = 2 * wait_ms;
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, &asked, asked.wait_ms, &call), STATUS_OK);
+    bed_settle_all(bed);
+
+    bed_run(bed, wait_ms);
+    bed->clock_ms += wait_ms;
+    bed_release(bed, "k", "holder");
+    bed_settle_all(bed);
+    const struct outcome outcome = {.kind = bed->calls[call].outcome,
+                                    .token = bed->calls[call].token};
+    const struct held_lease_answer answer = {.number = number,
+                                             .waited_ms = bed->calls[call].waited_ms,
+                                             .ttl_ms = ttl_ms,
+                                             .outcome = &outcome};
+    held_lease_answered(&lease, &answer);
+    assert_true(held_lease_believes(&lease, (wait_ms + ttl_ms * 9 / 10) * caller_ns_per_ms));
+
+    bed_run(bed, ttl_ms + 1);
+    bed->clock_ms += ttl_ms + 1;
+    uint32_t rival = bed_claim(bed, "k", "b", 5000);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[rival].outcome, OUTCOME_KIND_GRANTED);
+    assert_false(held_lease_believes(&lease, (wait_ms + ttl_ms + 1) * caller_ns_per_ms));
 }
 
 UNIT_WITH(test_router__a_key_goes_from_one_waiter_to_the_next, bed_set_up, bed_tear_down)
