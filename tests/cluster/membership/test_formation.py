@@ -190,7 +190,7 @@ class Disorder:
     def start(self, node):
         traps = None
         if self.rng.random() < 0.7:
-            begin = self.rng.choice(["charter.new", "charter.new", "identity.new"])
+            begin = self.rng.choice(["charter.tmp", "charter.tmp", "identity.new"])
             traps = {"TRAP_FROM": begin, "TRAP_FAULT": f"kill@{self.rng.randint(1, 30)}"}
         node.start(traps=traps)
 
