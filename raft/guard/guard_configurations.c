@@ -14,6 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fsm/base/units.h"
+
 struct logged_configuration {
     struct list link;
     raft_index index;
@@ -131,8 +133,7 @@ void guard_correct_rollback(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);
     raft_index latest = raft->configuration_uncommitted_index;
-    if (latest == 0 || raft->snapshot.installing ||
-        !guard_has_workaround(guard, GUARD_WORKAROUND_ROLLBACK)) {
+    if (latest == 0 || !guard_has_workaround(guard, GUARD_WORKAROUND_ROLLBACK)) {
         return;
     }
     const struct logged_configuration *previous = configuration_at(guard, latest - 1);
@@ -150,18 +151,36 @@ bool guard_correct_snapshot(const struct guard *guard, struct raft_snapshot *sna
            replace_configuration(logged, &snapshot->configuration, &snapshot->configuration_index);
 }
 
-/* Releases up to 0.10.0 can have stored a snapshot with an outdated configuration. Libraft would
- * find the right one among the entries that the log keeps behind the snapshot, but would wait
- * forever to apply it, and refuse all changes meanwhile. Like libraft, this trusts no entry before
- * the snapshot's own configuration. */
+/* --- snapshots of releases up to 0.10.0, whose configuration can be wrong */
+
+void guard_correct_install(const struct guard *guard, struct raft_install_snapshot *install)
+{
+    raft_index committed =
+        max_u64(guard_committed_index(guard), guard_raft(guard)->configuration_committed_index);
+    const struct logged_configuration *logged =
+        configuration_at(guard, min_u64(committed, install->last_index));
+    if (logged != NULL && logged->index > install->conf_index &&
+        guard_has_workaround(guard, GUARD_WORKAROUND_BETWEEN)) {
+        CHECK(replace_configuration(logged, &install->conf, &install->conf_index));
+    }
+}
+
+/* The entries that the log keeps behind a snapshot may have the right configuration. Libraft would
+ * find it too, but would wait forever to apply it, and refuse all changes meanwhile.
+ *
+ * Like libraft, this trusts no entry before the snapshot's own configuration. A configuration from
+ * beyond the snapshot is the exception: it says nothing of the snapshot, and is in the log anyway.
+ */
 void guard_configurations_load(struct guard *guard, struct raft_snapshot *snapshot,
                                raft_index index, const struct raft_entry *entries, size_t count)
 {
-    if (snapshot != NULL) {
+    raft_index known = 0;
+    if (snapshot != NULL && snapshot->configuration_index <= snapshot->index) {
+        known = snapshot->configuration_index;
         guard_configurations_begin(guard, snapshot);
     }
     for (size_t idx = 0; idx < count; idx++) {
-        if (snapshot == NULL || index + idx > snapshot->configuration_index) {
+        if (index + idx > known) {
             guard_configurations_append(guard, index + idx, &entries[idx], 1);
         }
     }

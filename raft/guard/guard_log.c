@@ -116,6 +116,26 @@ void guard_forget_entries(struct guard *guard, raft_index index)
     guard_configurations_truncate(guard, index);
 }
 
+bool guard_brings_truncated(const struct guard *guard, const struct raft_append_entries *message)
+{
+    raft_index first = message->prev_log_index + 1;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &guard->appends)
+    {
+        const struct guard_append *append = CONTAINER_OF(link, struct guard_append, link);
+        raft_index from = max_u64(max_u64(append->first_index, append->last_index + 1), first);
+        raft_index end = min_u64(append->first_index + append->count, first + message->n_entries);
+        for (raft_index index = from; index < end; index++) {
+            if (append->entries[index - append->first_index].term ==
+                message->entries[index - first].term) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* Notes that the log loses its entries from `index` on. Libraft calls this before every append and
  * at no other time, so the backend is told together with that append. */
 int guard_io_truncate(struct raft_io *io, raft_index index)

@@ -1,5 +1,5 @@
-/* The guard's filter for received messages: the workarounds L1 to L4, L9, L10, "votes", "removed"
- * and "results". It also notes the answers that "repeats" depends on. */
+/* The guard's filter for received messages: the workarounds L1 to L4, L9, L10, "returning",
+ * "votes", "removed" and "results". It also notes the answers that "repeats" depends on. */
 #include "raft/guard/guard_internal.h"
 
 #include <string.h>
@@ -77,7 +77,8 @@ static bool guard_denies_committed(const struct guard *guard,
 }
 
 /* Passes one AppendEntries to libraft, corrected so that it cannot lower the commit index (L1). If
- * it contradicts committed entries, stops the node instead and returns false. */
+ * it contradicts committed entries, stops the node instead and returns false. Also returns false if
+ * it drops a message that libraft cannot take yet ("returning"); the leader sends that again. */
 static bool guard_deliver_append(struct guard *guard, struct raft_message *message)
 {
     struct raft *raft = guard_raft(guard);
@@ -86,6 +87,13 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
         guard_message_clear(message);
         guard_fail_contradicted(guard);
         return false;
+    }
+    if (append->n_entries > 0 && guard_has_workaround(guard, GUARD_WORKAROUND_RETURNING)) {
+        guard_flush_sends(guard, 0); /* this node may have led earlier in this turn */
+        if (append->term >= raft->current_term && guard_brings_truncated(guard, append)) {
+            guard_message_clear(message);
+            return false;
+        }
     }
     if (guard_has_workaround(guard, GUARD_WORKAROUND_L1) &&
         append->leader_commit > raft->commit_index &&
@@ -114,13 +122,14 @@ static bool guard_receive_snapshot(struct guard *guard, struct raft_message *mes
         guard_message_clear(message);
         return false;
     }
-    const struct raft_install_snapshot *install = &message->install_snapshot;
+    struct raft_install_snapshot *install = &message->install_snapshot;
     if (install->term >= raft->current_term &&
         guard_denies_entry(guard, install->last_index, install->last_term)) {
         guard_message_clear(message);
         guard_fail_contradicted(guard);
         return false;
     }
+    guard_correct_install(guard, install);
     guard->stale = install->term < raft->current_term;
     guard->recv(&guard->io, message);
     guard->stale = false;

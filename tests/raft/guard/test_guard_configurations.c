@@ -2,7 +2,7 @@
  * snapshots, and after a start from a snapshot that an earlier release has stored.
  *
  * Each configuration has another number of members, by which the tests tell them apart. */
-#include "raft/guard/guard.h"
+#include "raft/guard/guard_internal.h"
 
 #include "tests/raft/one_node.h"
 #include "tests/unit.h"
@@ -62,14 +62,15 @@ static struct one_node *follower_of_two_changes(unsigned cures, raft_index commi
     return node;
 }
 
-/* Commits up to index 4, between the two changes, and takes a snapshot there. */
-static void take_snapshot(struct one_node *node, unsigned trailing)
+/* Commits up to `index`, between the two changes, and takes a snapshot there. */
+static void take_snapshot(struct one_node *node, raft_index index, unsigned trailing)
 {
-    raft_set_snapshot_threshold(&node->raft, 4);
+    raft_index since = index - fake_disk_snapshot_index(node->disk);
+    raft_set_snapshot_threshold(&node->raft, (unsigned)since);
     raft_set_snapshot_trailing(&node->raft, trailing);
-    replicate(node, 6, 5, 4);
-    one_node_run_ms(node, 50);
-    CHECK(fake_disk_snapshot_index(node->disk) == 4);
+    replicate(node, 6, 5, index);
+    one_node_run_ms(node, 100);
+    CHECK(fake_disk_snapshot_index(node->disk) == index);
 }
 
 static void restart(struct one_node *node, unsigned cures)
@@ -127,11 +128,13 @@ UNIT(test_guard__a_truncated_change_is_no_previous_change)
 
 UNIT(test_guard__an_installed_snapshot_replaces_the_logged_changes)
 {
-    struct one_node *node = follower_of_two_changes(GUARD_WORKAROUNDS_ALL, 1);
+    struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
+    one_node_boot(node, FIRST, 0);
+    replicate(node, 2, 4, 1);
     assert_true(one_node_install(node, 3, 2, 9)); /* with the first configuration */
     one_node_run_ms(node, 50);
     for (raft_term term = 2; term <= 3; term++) {
-        const struct one_node_entry entry = {.term = term, .voters = term == 2 ? SECOND : 0};
+        const struct one_node_entry entry = {.term = term, .voters = term == 2 ? THIRD : 0};
         const struct one_node_append append = {.from = 3,
                                                .term = term,
                                                .prev_index = 9,
@@ -154,7 +157,7 @@ static raft_index stored_between_changes(unsigned cures, bool restarts)
     if (restarts) {
         restart(node, cures);
     }
-    take_snapshot(node, 1);
+    take_snapshot(node, 4, 1);
     raft_index index = fake_disk_snapshot_configuration_index(node->disk);
     one_node_destroy(node);
     return index;
@@ -167,8 +170,9 @@ UNIT(test_guard__snapshot_between_two_changes_has_the_first)
     assert_int_equal(stored_between_changes(AS_RELEASED, false), 1);
 }
 
-/* The node knows that the change at index 5 is committed, but has applied only up to index 4. */
-static raft_index stored_before_a_committed_change(unsigned cures)
+/* The node knows that the change at index 5 is committed, but has applied only up to index 4. It
+ * takes a snapshot at index 3 first. */
+static struct one_node *snapshot_before_a_committed_change(unsigned cures)
 {
     struct one_node *node = follower_of_two_changes(cures, 1);
     const struct one_node_entry fourth = {.term = 1, .voters = FIRST};
@@ -182,16 +186,39 @@ static raft_index stored_before_a_committed_change(unsigned cures)
     CHECK(one_node_append(node, &append));
     one_node_run_ms(node, 50);
     restart(node, cures);
-    take_snapshot(node, 1);
-    raft_index index = fake_disk_snapshot_configuration_index(node->disk);
-    one_node_destroy(node);
-    return index;
+    take_snapshot(node, 3, 3);
+    take_snapshot(node, 4, 3);
+    return node;
 }
 
 UNIT(test_guard__snapshot_has_no_later_change)
 {
-    assert_int_equal(stored_before_a_committed_change(GUARD_WORKAROUNDS_ALL), 2);
-    assert_int_equal(stored_before_a_committed_change(WITHOUT(GUARD_WORKAROUND_BETWEEN)), 5);
+    struct one_node *node = snapshot_before_a_committed_change(GUARD_WORKAROUNDS_ALL);
+    assert_int_equal(fake_disk_snapshot_configuration_index(node->disk), 2);
+    one_node_destroy(node);
+    node = snapshot_before_a_committed_change(WITHOUT(GUARD_WORKAROUND_BETWEEN));
+    assert_int_equal(fake_disk_snapshot_configuration_index(node->disk), 5);
+    one_node_destroy(node);
+}
+
+static unsigned recorded_configurations(const struct one_node *node)
+{
+    const struct list *head = &node->guard->configurations;
+    unsigned count = 0;
+    for (const struct list *link = head->next; link != head; link = link->next) {
+        count++;
+    }
+    return count;
+}
+
+UNIT(test_guard__changes_before_the_previous_snapshot_are_forgotten)
+{
+    struct one_node *node = follower_of_two_changes(GUARD_WORKAROUNDS_ALL, 1);
+    take_snapshot(node, 3, 1);
+    assert_int_equal(recorded_configurations(node), 3);
+    take_snapshot(node, 4, 1);
+    assert_int_equal(recorded_configurations(node), 2);
+    one_node_destroy(node);
 }
 
 /* --- what an earlier release has stored */
@@ -200,7 +227,7 @@ UNIT(test_guard__snapshot_has_no_later_change)
 static struct one_node *upgraded_with_outdated_snapshot(unsigned trailing, unsigned cures)
 {
     struct one_node *node = follower_of_two_changes(AS_RELEASED, 1);
-    take_snapshot(node, trailing);
+    take_snapshot(node, 4, trailing);
     replace_third(node);
     CHECK(fake_disk_snapshot_configuration_index(node->disk) == 1);
     restart(node, cures);
@@ -239,6 +266,27 @@ UNIT(test_guard__an_outdated_snapshot_is_corrected_for_a_peer)
         one_node_run_ms(node, 20);
     }
     fail_msg("the leader sent no snapshot");
+}
+
+UNIT(test_guard__a_snapshot_with_a_later_change_is_corrected_from_the_log)
+{
+    struct one_node *node = snapshot_before_a_committed_change(AS_RELEASED);
+    restart(node, GUARD_WORKAROUNDS_ALL);
+    assert_int_equal(node->raft.configuration_last_snapshot_index, 2);
+    assert_int_equal(node->raft.configuration_committed.n, THIRD);
+    assert_int_equal(node->raft.configuration.n, FIRST);
+    one_node_destroy(node);
+}
+
+/* Only a committed change is certainly part of the snapshot. */
+UNIT(test_guard__an_outdated_snapshot_of_the_leader_undoes_no_committed_change)
+{
+    struct one_node *node = follower_of_two_changes(GUARD_WORKAROUNDS_ALL, 1);
+    assert_true(one_node_install(node, 3, 2, 9)); /* with the first configuration */
+    one_node_run_ms(node, 50);
+    assert_int_equal(node->raft.configuration.n, SECOND);
+    assert_int_equal(fake_disk_snapshot_configuration_index(node->disk), 2);
+    one_node_destroy(node);
 }
 
 /* The limit that docs/upgrading.md states: nothing on this node has the skipped change any more. */

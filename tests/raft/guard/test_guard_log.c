@@ -335,3 +335,86 @@ UNIT(test_guard__durable_index_is_known_again_after_a_restart)
     assert_int_equal(guard_durable_index(node->guard), 6);
     one_node_destroy(node);
 }
+
+/* --- returning ----------------------------------------------------------------------------- */
+
+/* The leader of `term` sends one entry of `entry_term` after the entry `prev_index` of `prev_term`.
+ * The turn does not end. */
+static bool send_entry(struct one_node *node, raft_term term, raft_term entry_term,
+                       raft_index prev_index, raft_term prev_term)
+{
+    struct raft_entry *entry = raft_calloc(1, sizeof *entry);
+    CHECK(entry != NULL);
+    entry->term = entry_term;
+    entry->type = RAFT_COMMAND;
+    entry->buf = (struct raft_buffer){.base = raft_calloc(1, 8), .len = 8};
+    entry->batch = entry->buf.base;
+    struct raft_message message = {.type = RAFT_APPEND_ENTRIES,
+                                   .server_id = 3,
+                                   .server_address = "3",
+                                   .append_entries = {.version = 1,
+                                                      .term = term,
+                                                      .prev_log_index = prev_index,
+                                                      .prev_log_term = prev_term,
+                                                      .entries = entry,
+                                                      .n_entries = 1}};
+    return guard_receive(node->guard, &message);
+}
+
+/* The leader of term 4 goes on, and the disk must end up with its log. */
+static void expect_entry_returned(struct one_node *node)
+{
+    one_node_run_ms(node, 50);
+    CHECK(send_entry(node, 4, 2, 1, 1));
+    CHECK(send_entry(node, 4, 4, 2, 2));
+    one_node_run_ms(node, 50);
+    CHECK(fake_disk_entry(node->disk, 2, NULL) == 2 && fake_disk_entry(node->disk, 3, NULL) == 4);
+    one_node_destroy(node);
+}
+
+/* Figure 8 of the Raft paper, at a follower whose disk waits for space. */
+static void entry_returns_while_written(void *cures)
+{
+    struct one_node *node = follower_with(*(unsigned *)cures);
+    fake_disk_starve(node->disk, true);
+    CHECK(send_entry(node, 2, 2, 1, 1));
+    CHECK(send_entry(node, 2, 2, 1, 1)); /* a copy of an entry that is in the log does no harm */
+    CHECK(send_entry(node, 3, 3, 1, 1));
+    (void)send_entry(node, 4, 2, 1, 1);
+    fake_disk_starve(node->disk, false);
+    expect_entry_returned(node);
+}
+
+/* The same at the entry's own leader, which reads both messages in one turn after a pause. */
+static void entry_returns_while_sent(void *cures)
+{
+    struct one_node *node = follower_with(*(unsigned *)cures);
+    one_node_elect(node, 1);
+    CHECK(raft_current_term(&node->raft) == 2 && one_node_propose(node, 2) == 0);
+    one_node_run_ms(node, 20);
+    guard_link_lost(node->guard, 1);
+    guard_link_lost(node->guard, 3);
+    raft_set_heartbeat_timeout(&node->raft, 0);
+    guard_tick(node->guard); /* sends the entry again */
+    CHECK(send_entry(node, 3, 3, 1, 1));
+    (void)send_entry(node, 4, 2, 1, 1);
+    expect_entry_returned(node);
+}
+
+static void expect_only_cured_to_survive(void (*body)(void *cures))
+{
+    unsigned cures = GUARD_WORKAROUNDS_ALL;
+    body(&cures);
+    cures &= ~(unsigned)GUARD_WORKAROUND_RETURNING;
+    assert_false(one_node_survives(body, &cures));
+}
+
+UNIT(test_guard__a_truncated_entry_returns_while_it_is_written)
+{
+    expect_only_cured_to_survive(entry_returns_while_written);
+}
+
+UNIT(test_guard__a_truncated_entry_returns_while_it_is_sent)
+{
+    expect_only_cured_to_survive(entry_returns_while_sent);
+}
