@@ -134,7 +134,8 @@ class Outcome:
         grace_ms_left: GRACE: ask again after that.
         limit: UNAVAILABLE: which limit of the cluster was reached, such as ``leases``.
         position: what all of it is true of.
-        waited_ms: of a call with ``wait_ms``: after how long this outcome was asked for.
+        waited_ms: of a call with ``wait_ms``: after how long this outcome was asked for; at
+            a network port, 1 % less.
         blocked: FULL: which key had no room.
     """
 
