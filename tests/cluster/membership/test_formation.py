@@ -12,7 +12,7 @@ import pytest
 from api import ApiError
 from forming import (LEASE, configure, empty, expect_held, expect_waiting, make_secret, take,
                      voters, wait_formed)
-from harness import TestFailure, check
+from harness import TestFailure, check, wait_until
 from hosts import with_file
 
 
@@ -186,13 +186,27 @@ class Disorder:
         self.rng = random.Random(seed)
         self.grants = []  # (cluster's id, key, token)
         self.kills = 0
+        self.grants_first = seed % 2 == 0  # the traps would let hardly any cluster get that far
+        self.trapped = {}  # each node's number: the file that wakes its trap
+        self.sprung = set()  # the files whose trap has killed a node
 
     def start(self, node):
-        traps = None
+        traps = begin = None
         if self.rng.random() < 0.7:
             begin = self.rng.choice(["charter.tmp", "charter.tmp", "identity.new"])
             traps = {"TRAP_FROM": begin, "TRAP_FAULT": f"kill@{self.rng.randint(1, 30)}"}
+        self.trapped[node.number] = begin
         node.start(traps=traps)
+
+    def restart_without_traps(self):
+        for node in self.cluster.nodes:
+            node.end()
+        for node in self.cluster.nodes:
+            node.start()
+
+    def await_grant(self):
+        self.restart_without_traps()
+        wait_until(lambda: self.run_for(0.1) or self.grants, "a grant")
 
     def run_for(self, seconds):
         """Asks each node for a lease meanwhile; ends early when one dies."""
@@ -203,6 +217,7 @@ class Disorder:
                     check(node.process.returncode == -9, f"exit {node.process.returncode}")
                     node.end()
                     self.kills += 1
+                    self.sprung.add(self.trapped[node.number])
                     return
                 self.ask(node)
             if self.is_listening():
@@ -231,6 +246,8 @@ class Disorder:
             has = set(os.listdir(victim.data))
             begun = has & {"charter", "identity"} and self.rng.random() < 0.6
             if stage is None and (step == 1 or begun):
+                if self.grants_first:
+                    self.await_grant()
                 stage = ("after a grant" if self.grants else "started" if "identity" in has else
                          "pledged" if "charter" in has else "empty")
                 empty(victim)
@@ -243,10 +260,7 @@ class Disorder:
         return stage
 
     def settle(self):
-        for node in self.cluster.nodes:
-            node.end()  # with its trap
-        for node in self.cluster.nodes:
-            node.start()
+        self.restart_without_traps()
         cluster_id = wait_formed(self.cluster.nodes)
         check(all(grant[0] == cluster_id for grant in self.grants),
               f"two clusters: {cluster_id} and {self.grants}")
@@ -258,7 +272,7 @@ class Disorder:
 def case_formation_orders(rounds):
     """Seeded starts, kills and one emptied disk end in one cluster, with all that was granted."""
     first_seed = int(os.environ.get("TENURE_SEED", random.randrange(1 << 30)))
-    stages, kills, grants = {}, 0, 0
+    stages, kills, grants, sprung = {}, 0, 0, set()
     for seed in range(first_seed, first_seed + rounds):
         with voters() as cluster:
             disorder = Disorder(cluster, seed)
@@ -270,4 +284,7 @@ def case_formation_orders(rounds):
         stages[stage] = stages.get(stage, 0) + 1
         kills += disorder.kills
         grants += len(disorder.grants)
+        sprung |= disorder.sprung
+    check(grants or rounds < 2, "nothing was granted, so nothing could be lost")
+    check(len(sprung) == 2 or rounds < 20, f"only the traps at {sprung} have killed a node")
     return f"seeds from {first_seed}: {kills} kills, {grants} grants kept, disks lost {stages}"

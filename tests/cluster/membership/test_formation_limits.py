@@ -58,5 +58,6 @@ def case_formation_old_disk_returns():
         os.rename(old_disk, first.data)
         first.start()
         wait_until(first.status, "the first node answers")
+        second.kill()  # or its record could reach the third node first
         third.start()
         check(grant_box(cluster, [first, third]) != later_id, "they are in the later cluster")
