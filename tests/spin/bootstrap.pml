@@ -13,7 +13,7 @@
  * Raft is not modelled. A cluster counts as granting as soon as it could have elected a leader, and
  * from then on permanently. That covers every later change of its voters, such as the replacement
  * of an emptied node. */
-#include "rules.h"
+#include "rules.pml"
 
 hidden byte ONE_CLUSTER;   /* At most one cluster ever grants. */
 hidden byte ONE_AT_A_TIME; /* No two listed nodes are in different clusters at the same time. */
@@ -52,7 +52,9 @@ hidden byte UNREACHED;     /* A witness violates this to show that its situation
 #define RETURNS 0 /* 1: the disk that was lost last may come back to its address, once */
 #endif
 #ifndef UNLISTED
-#define UNLISTED 0 /* 1: a cluster that grants has members outside --join, which reach everyone */
+/* 1: a cluster that grants has voters or standbys outside --join, which reach every emptied node in
+ * time and never remove it. */
+#define UNLISTED 0
 #endif
 
 /* A search ends at its first violation, so it can switch one rule off to get to another. */

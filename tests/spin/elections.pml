@@ -5,17 +5,24 @@
  * which stores, sends, commits and checks the rules. The voters are not derived from the log: like
  * libraft, a node keeps `members` and `fallback` beside it.
  *
- * The model allows more than the code, so replay a counterexample before you believe it:
+ * In these ways the model allows more than the code, so replay a counterexample before you believe
+ * it:
  *
  *   - A voter may campaign at any moment. That stands for timers, pre-votes and transfers.
  *   - What was sent may arrive at any later time, again, or never. Entries arrive one by one (L2).
- *   - A write is stored at once, or is lost with all later ones in the node's next crash.
  *   - The leader counts an entry as soon as a disk has it. Others learn of a commit at any time.
  *   - The leader may make any change, without the quorum that change_rules_may_assign waits for.
  *   - A spare is a standby that happens to receive nothing.
  *
+ * In these it allows less, and relies on the unit tests and the simulator:
+ *
+ *   - A write is stored at once, or is lost with all later ones in the node's next crash.
+ *   - The guard's record of the log's configurations is right, and so is a follower's commit index.
+ *   - There is one snapshot, and no entry stays behind it. No node is of an earlier release.
+ *   - No node joins, and a sole voter sends nothing before guard_lead has given it a new term.
+ *
  * "Rule 1" to "rule 3" are the departures from Raft in docs/design.md. */
-#include "rules.h"
+#include "rules.pml"
 
 hidden byte ONE_LEADER;      /* No term has two leaders. */
 hidden byte NOT_REPLACED;    /* No two entries are committed at one index. */
@@ -161,7 +168,8 @@ hidden int i, j, k, set, found, found_at; /* each is used within one d_step */
 #define written(n) agree(node[n].log, node[n].disk_log, length(node[n].log))
 
 /* A follower that loses its term sends nothing more before its crash, so its steps leave no trace.
- * FULL adds them nevertheless, and the crashes and notices that `cares` leaves out. */
+ * FULL adds them nevertheless, the crashes and notices that `cares` leaves out, and messages that
+ * only raise a node's term. */
 #ifdef FULL
 #define hears    true
 #define may_lose true
@@ -347,8 +355,7 @@ inline mark_votes(witness) {
 #define may_assign(n) (may_change(n) && has(MOVERS, n) && \
     (has(me.members, n) || (caught_up(n) && agree(node[n].disk_log, me.log, me.open))))
 
-/* ClientSubmit. The removal of a standby keeps the voters, so it also stands for a node that joins
- * and for a standby that becomes a spare. */
+/* ClientSubmit. The removal of a standby is the model's one change that keeps the voters. */
 inline change(next) {
     changes++;
     me.fallback = me.members;
@@ -423,7 +430,7 @@ inline learn() { /* replicationApplyConfigurationChange */
     me.open = 0
 }
 
-/* --- the snapshot. No entry stays in the log behind it, which is the worst case. */
+/* --- the snapshot */
 
 #define may_snapshot(index) (SNAPSHOT && index <= LOG && snapshot_index == 0 && me.stuck == 0 && \
     beyond(committed, index - 1) && agree(me.log, committed, index))
@@ -446,7 +453,8 @@ inline take_snapshot(index) { /* legacyTakeSnapshot */
     require(SNAPSHOT_VOTERS, snapshot_members == found)
 }
 
-/* A node neither votes nor answers while it stores a snapshot, so a lost one leaves no trace. */
+/* While it stores a snapshot, a node grants no vote and acknowledges nothing. So one that is lost
+ * leaves no trace. */
 #define may_install(t) (SNAPSHOT && may_follow(t) && has(offered, t) && me.stuck == 0 && \
     !agree(me.log, committed, snapshot_index) && !excludes_me(snapshot_members))
 
@@ -612,6 +620,7 @@ inline settle() {
     :: may(3) -> c = 3 :: may(4) -> c = 4 fi
 #define request_of(n) :: may_vote(n, 2) -> c = n; t = 2 :: may_vote(n, 3) -> c = n; t = 3 \
     :: may_vote(n, 4) -> c = n; t = 4
+#define may_hear_of(t)   (t <= TERMS && t > me.term)
 #define may_cover(index) (index > 0 && may_snapshot(index))
 
 active [NODES] proctype server() {
@@ -642,6 +651,9 @@ end:
         :: d_step { may_change(LEAVER) -> change(me.members & ~one(LEAVER) | GONE) }
         :: some_term(may_receive); d_step { receive(); skip }
         :: d_step { may_learn -> learn() }
+#ifdef FULL
+        :: some_term(may_hear_of); d_step { follow(); skip }
+#endif
 #if SNAPSHOT
         :: some_number(may_cover); d_step { take_snapshot(c) }
         :: some_term(may_install); d_step { install() }

@@ -16,7 +16,7 @@
  * Every time is stored as a distance: a cluster time from the state machine's clock, and a local
  * time from the present. So the states are finite, and a search covers runs of any length, with any
  * number of leaders, pauses and calls. */
-#include "rules.h"
+#include "rules.pml"
 
 hidden byte ONE_HOLDER, OWN_STAMP, UNREACHED;
 
@@ -275,7 +275,8 @@ inline note_wait()
 #define BELIEVED (TTL * PARTS_MS - TTL * PARTS_MS / PARTS)
 #endif
 
-/* held_lease_answered(), with extend() and apply_refusal() */
+/* The deadline of client/rpc/base/reply.c, and held_lease_answered(). Here every refusal ends her
+ * belief; in the code, one that names her lease only bounds it by `ms_left`. */
 inline read_answer()
 {
 #ifdef NO_COUNT_FROM_SENDING

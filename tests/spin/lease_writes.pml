@@ -15,9 +15,14 @@
  * applied at any later time, or never. Its answer may be lost. That covers a paused leader, an
  * entry that a later leader keeps, and a late forward that forward_gate_validate() lets through.
  *
- * There is one clock, at which Alice's deadlines run. The cluster's is never faster, as
- * lease_time.pml shows. Times are stored as the ticks that are left. */
-#include "rules.h"
+ * There is one clock, at which Alice's deadlines run. The cluster's may be faster, but
+ * lease_time.pml shows that her margin covers that. Times are stored as the ticks that are left.
+ *
+ * The model allows less than the code in these ways. Alice lets go when she sends a release, and no
+ * release of her lease is refused; the keeper lets go at its end, and not after a stale token. A
+ * settle can take every new grant back, also a re-established one. There is one live origin, the
+ * node does not restart, a hang-up is noticed at once, and no call waits. */
+#include "rules.pml"
 
 hidden byte ONE_HOLDER, UNREACHED;
 
@@ -155,7 +160,7 @@ inline check_holders()
     witness(1, believes && !OWNS);
 }
 
-/* held_lease_ask(). The keeper sends nothing else during a release (lease_set_release()). */
+/* held_lease_ask(). The keeper prepares nothing else during a release (lease_set_release()). */
 #define MAY_ASK (asked == _pid && calls_in_flight < OVERLAP && !releasing)
 inline ask(asked_kind, asked_ttl)
 {
@@ -288,7 +293,7 @@ inline write_lease()
 #define TOKEN_MATCHES (lease_token <= me.if_token) /* guard_refuses() */
 #endif
 
-/* attempt_key(). Any call may also be refused. */
+/* attempt_key(). Any call but a release may also be refused. */
 inline execute()
 {
     require(AT_MOST_ONCE, !me.executed);
