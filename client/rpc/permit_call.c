@@ -8,7 +8,6 @@
 
 #include "client/rpc/base/reply.h"
 #include "client/rpc/client.h"
-#include "client/rpc/wait_parts.h"
 #include "client/tenure_admin.h"
 
 #define WAIT_MS_MAX 50000u /* of one request, which leaves its node time to answer */
@@ -236,8 +235,7 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
     uint64_t left_ms = left_ns / NS_PER_MS + 1;
     struct proto_request request = queued->request;
     request.stay = left_ms > 2 * LAST_MS;
-    uint64_t part_ms = min_u64(WAIT_MS_MAX, wait_part_ms_max(queued->client, request.op.ttl_ms));
-    request.wait_ms = request.stay ? min_u64(left_ms - LAST_MS, part_ms) : left_ms;
+    request.wait_ms = request.stay ? min_u64(left_ms - LAST_MS, WAIT_MS_MAX) : left_ms;
     const struct tenure_call timing = {
         .deadline_ms = min_u64(request.wait_ms + queued->deadline_ms, DEADLINE_MS_MAX),
         .cancel_fd = queued->ask->call.cancel_fd};

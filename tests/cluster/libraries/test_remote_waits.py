@@ -1,46 +1,59 @@
-"""A remote client waits for a short lease in several requests, because the node takes 1 % of each
-wait off the lease's first deadline."""
+"""A node takes 1 % of a remote caller's wait off the lease's first deadline. A holder whose grant
+has too little time left claims again, and does not lose the lease.
+
+A wait of 100 TTLs would take minutes, so the holders are paused while their grant is under way."""
+import os
+import signal
+import subprocess
+import sys
 import time
 
 import pytest
 
-import tenure
-from harness import Cluster, check
+from harness import Cluster, check, wait_until
 from node_reports import metric
-from remote_callers import PATIENT_MS, tenure as command_line
 
-WAIT_MS = 3000
+PACKAGE = os.path.join(os.path.dirname(__file__), "../../../client/python")
+# Prints the seconds that are left of the grant with which the block begins.
+LOCK = """
+import sys, tenure, time
+with tenure.Client() as client, client.lock("k", ttl_ms=8000, fair=bool(sys.argv[1])) as lease:
+    print((lease._core.grant.deadline_ns - time.clock_gettime_ns(time.CLOCK_BOOTTIME)) / 1e9)
+"""
 
 
-def from_c(cluster, url, verb, ttl_ms, wait_ms):
-    _, said = command_line(cluster, url, verb, "k", "--owner", "waiter", "--ttl", f"{ttl_ms}ms",
-                           "--wait", f"{wait_ms}ms")
-    return said
-
-
-def from_python(_, url, verb, ttl_ms, wait_ms):
-    with tenure.Client(url, owner="waiter") as client:
-        return getattr(client, verb)("k", ttl_ms=ttl_ms, wait_ms=wait_ms).kind.value
+def run_with_late_grant(command, late_s):
+    """Returns the exit code and all that the command has printed."""
+    with Cluster(1, with_api=True) as cluster, cluster.nodes[0].api() as api:
+        api.take("k", owner="other", ttl_ms=600_000)
+        command = [cluster.program(word) if word == "tenure" else word for word in command]
+        environment = {**os.environ, "TENURE_SOCKET": cluster.url(), "PYTHONPATH": PACKAGE}
+        with subprocess.Popen(command, env=environment, text=True, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT) as holder:
+            try:
+                wait_until(lambda: metric(cluster.nodes[0], "waiting"), "the holder waits")
+                holder.send_signal(signal.SIGSTOP)
+                api.result("release", keys=[{"key": "k"}], owner="other")
+                time.sleep(late_s)
+                holder.send_signal(signal.SIGCONT)
+                said = holder.communicate(timeout=60)[0]
+            finally:
+                holder.kill()
+        return holder.returncode, said
 
 
 @pytest.mark.quick
 @pytest.mark.slow
-@pytest.mark.parametrize("verb", ["claim", "acquire"])
-@pytest.mark.parametrize("call", [from_c, from_python])
-def case_remote_wait_in_parts(call, verb):
-    with Cluster(1, with_api=True) as cluster, cluster.nodes[0].api() as api:
-        node, url = cluster.nodes[0], cluster.url()
+@pytest.mark.parametrize("options", [[], ["--fair"]], ids=["plain", "fair"])
+def case_hold_claims_again_after_a_wait(options):
+    code, said = run_with_late_grant(
+        ["tenure", "hold", "k", "--ttl", "2s", *options, "--", "echo", "ran"], 2.2)
+    check(code == 0 and "ran" in said and "LOST" not in said, f"hold ended with {code}: {said}")
 
-        def calls_of_refused_wait(ttl_ms):
-            before, began = metric(node, "waiting_in_vain_total"), time.monotonic()
-            said = call(cluster, url, verb, ttl_ms, WAIT_MS)
-            check("HELD" in said, f"the wait ended with {said}")
-            check(time.monotonic() - began > WAIT_MS / 1000 - 0.1, "the wait ended early")
-            return metric(node, "waiting_in_vain_total") - before
 
-        api.take("k", owner="holder", ttl_ms=600_000)
-        whole, parts = calls_of_refused_wait(10_000), calls_of_refused_wait(20)
-        check(whole <= 2 and 4 <= parts <= 9, f"{parts} calls for 150 TTLs, and {whole} for one")
-        api.take("k", owner="holder", ttl_ms=2000)
-        said = call(cluster, url, verb, 20, PATIENT_MS)
-        check("GRANTED" in said, f"a wait beyond its first part ended with {said}")
+@pytest.mark.quick
+@pytest.mark.slow
+@pytest.mark.parametrize("fair", ["", "fair"], ids=["plain", "fair"])
+def case_lock_claims_again_after_a_wait(fair):
+    code, said = run_with_late_grant([sys.executable, "-c", LOCK, fair], 5)
+    check(code == 0 and float(said) > 4, f"the block began with too little time: {said}")

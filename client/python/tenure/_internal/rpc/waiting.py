@@ -20,9 +20,6 @@ from tenure.results import Outcome
 
 _PAUSE_NS = 50 * NS_PER_MS  # after a call that has failed
 _LAST_CALL_NS = 250 * NS_PER_MS  # of the deadline, for the call that ends the ticket
-# A node takes 1 % off a remote caller's wait for drift, and so off the lease's first deadline. A
-# call that waits this many TTLs loses a quarter of one.
-_PART_TTLS = 25
 _MISSES_MAX = 2  # calls in a row that get no answer by their deadline: one whole minute at least
 
 # A waiter that has no slot asks for its key after a pause, which grows with the number of such
@@ -43,9 +40,6 @@ async def wait_for_key(
     end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
     limit_ns = now_ns() + length_ms * NS_PER_MS
     part_ms_max = WAIT_MS_MAX if length_ms > DEADLINE_MS_MAX else length_ms
-    if pool.remote is not None and request.ttl_ms and request.wait_ms:
-        parts = -(-request.wait_ms // (_PART_TTLS * request.ttl_ms))  # equal, so none is too short
-        part_ms_max = min(part_ms_max, -(-request.wait_ms // parts))
     # A node that stops, or denies a replaced token, leaves the ticket of a call with ``stay``.
     must_stay = request.method == "acquire" and not request.stay
     stay_ns = min(end_ns, limit_ns - _LAST_CALL_NS) if must_stay else 0
