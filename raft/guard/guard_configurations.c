@@ -14,8 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fsm/base/units.h"
-
 struct logged_configuration {
     struct list link;
     raft_index index;
@@ -151,26 +149,12 @@ bool guard_correct_snapshot(const struct guard *guard, struct raft_snapshot *sna
            replace_configuration(logged, &snapshot->configuration, &snapshot->configuration_index);
 }
 
-/* --- snapshots of releases up to 0.10.0, whose configuration can be wrong */
-
-void guard_correct_install(const struct guard *guard, struct raft_install_snapshot *install)
-{
-    raft_index committed =
-        max_u64(guard_committed_index(guard), guard_raft(guard)->configuration_committed_index);
-    const struct logged_configuration *logged =
-        configuration_at(guard, min_u64(committed, install->last_index));
-    if (logged != NULL && logged->index > install->conf_index &&
-        guard_has_workaround(guard, GUARD_WORKAROUND_BETWEEN)) {
-        CHECK(replace_configuration(logged, &install->conf, &install->conf_index));
-    }
-}
-
-/* The entries that the log keeps behind a snapshot may have the right configuration. Libraft would
- * find it too, but would wait forever to apply it, and refuse all changes meanwhile.
+/* Releases up to 0.10.0 can have stored a snapshot with a wrong configuration. The entries that the
+ * log keeps behind it may have the right one. Libraft would find that too, but would wait forever
+ * to apply it, and refuse all changes meanwhile.
  *
  * Like libraft, this trusts no entry before the snapshot's own configuration. A configuration from
- * beyond the snapshot is the exception: it says nothing of the snapshot, and is in the log anyway.
- */
+ * beyond the snapshot is the exception: it says nothing of the snapshot, and the log has it too. */
 void guard_configurations_load(struct guard *guard, struct raft_snapshot *snapshot,
                                raft_index index, const struct raft_entry *entries, size_t count)
 {

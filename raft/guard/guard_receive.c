@@ -122,14 +122,13 @@ static bool guard_receive_snapshot(struct guard *guard, struct raft_message *mes
         guard_message_clear(message);
         return false;
     }
-    struct raft_install_snapshot *install = &message->install_snapshot;
+    const struct raft_install_snapshot *install = &message->install_snapshot;
     if (install->term >= raft->current_term &&
         guard_denies_entry(guard, install->last_index, install->last_term)) {
         guard_message_clear(message);
         guard_fail_contradicted(guard);
         return false;
     }
-    guard_correct_install(guard, install);
     guard->stale = install->term < raft->current_term;
     guard->recv(&guard->io, message);
     guard->stale = false;

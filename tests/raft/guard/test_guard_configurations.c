@@ -278,14 +278,14 @@ UNIT(test_guard__a_snapshot_with_a_later_change_is_corrected_from_the_log)
     one_node_destroy(node);
 }
 
-/* Only a committed change is certainly part of the snapshot. */
-UNIT(test_guard__an_outdated_snapshot_of_the_leader_undoes_no_committed_change)
+/* Another limit of docs/upgrading.md. A snapshot that undoes a committed change looks the same as
+ * one from the other side of a rolled-back cluster, so the node takes it as it is. */
+UNIT(test_guard__a_received_snapshot_keeps_its_configuration)
 {
-    struct one_node *node = follower_of_two_changes(GUARD_WORKAROUNDS_ALL, 1);
+    struct one_node *node = follower_of_two_changes(GUARD_WORKAROUNDS_ALL, 4);
     assert_true(one_node_install(node, 3, 2, 9)); /* with the first configuration */
     one_node_run_ms(node, 50);
-    assert_int_equal(node->raft.configuration.n, SECOND);
-    assert_int_equal(fake_disk_snapshot_configuration_index(node->disk), 2);
+    assert_int_equal(node->raft.configuration.n, FIRST);
     one_node_destroy(node);
 }
 
