@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/check.h"
 #include "raft/timing/timeouts.h"
 
 /* The most that a node waits for the leader's consent. The rest of HANDOVER_NS_MAX is left for the
@@ -49,6 +50,7 @@ static void enter_step(struct handover *handover, enum handover_step step, uint6
 {
     const struct context *context = handover->context;
     uint64_t wait_ns = timeouts_ns(replica_timeouts(context->replica), TIMEOUT_HANDOVER);
+    CHECK(step >= handover->step && total_ns_max <= HANDOVER_NS_MAX);
     handover->step = step;
     handover->deadline_ns =
         min_u64(loop_now_ns(context->loop) + wait_ns, handover->began_ns + total_ns_max);
@@ -65,6 +67,7 @@ static void on_transferred(void *ctx, enum status status)
 
 static void begin_transfer(struct handover *handover)
 {
+    CHECK(handover->step == HANDOVER_STEP_ASK); /* so a stop transfers leadership at most once */
     struct context *context = handover->context;
     struct replica_view view;
     replica_view(context->replica, &view);
@@ -143,6 +146,7 @@ static bool needs_consent(struct handover *handover)
 static void on_answer(struct reconfig_call *call, enum status status, const char *text)
 {
     struct handover *handover = call->ctx;
+    CHECK(!handover->is_answered);
     handover->is_answered = true;
     if (call->request.kind == RECONFIG_KIND_LEAVE) {
         LOG_EVENT(handover->context->log, LOG_LEVEL_INFO,
@@ -157,6 +161,7 @@ static void on_answer(struct reconfig_call *call, enum status status, const char
 
 void handover_begin(struct handover *handover)
 {
+    CHECK(handover->began_ns == 0); /* a second start would overwrite the pending call */
     struct context *context = handover->context;
     bool leaves = context->config.ephemeral;
     handover->began_ns = loop_now_ns(context->loop);
@@ -178,6 +183,7 @@ bool handover_turn(struct handover *handover)
 {
     struct context *context = handover->context;
     uint64_t now_ns = loop_now_ns(context->loop);
+    CHECK(handover->deadline_ns <= handover->began_ns + HANDOVER_NS_MAX);
     if (handover->step == HANDOVER_STEP_ASK) {
         /* Only a leader that has begun gets the whole time. One before 0.7.0 never answers. */
         if (handover->call.request.begun) {

@@ -195,12 +195,21 @@ bool campaign_holds_timer(const struct campaign *campaign)
 }
 
 /* Asking early is safe, because the candidate counts no vote until its own is on disk. If it
- * crashes before that, it has not led, and may vote again. A candidate whose syncs are usually
- * quick does not ask early: if its disk had just stalled, it would take votes that it cannot use.
- */
+ * crashes before that, it has not led, and may vote again. It may also campaign in that term again
+ * and count an answer to this request, so the request must name only stored entries.
+ *
+ * A candidate whose syncs are usually quick does not ask early: if its disk had just stalled, it
+ * would take votes that it cannot use. */
 bool campaign_sends_early(const struct campaign *campaign, const struct raft_request_vote *request)
 {
-    return !request->pre_vote && timeouts_delay_ns(campaign->replica->timeouts, DELAY_SYNC) != 0;
+    const struct replica *replica = campaign->replica;
+    if (request->pre_vote || timeouts_delay_ns(replica->timeouts, DELAY_SYNC) == 0) {
+        return false;
+    }
+    CHECK(request->term == replica->raft.current_term &&
+          replica->raft.voted_for == replica->raft.id);
+    CHECK(request->last_log_index <= replica->raft.last_stored);
+    return true;
 }
 
 static bool admits_answer(struct campaign *campaign, const struct raft_message *message)
@@ -251,10 +260,16 @@ static bool has_votes_to_count(const struct campaign *campaign)
 static void count_vote(struct campaign *campaign)
 {
     struct raft *raft = &campaign->replica->raft;
+    CHECK(campaign->delivered_count < campaign->answer_count);
+    bool was_leader = raft->state == RAFT_LEADER;
     unsigned usual_count = raft->max_inflight_entries;
     raft_set_max_inflight_entries(raft, UINT_MAX);
     replica_links_deliver(campaign->replica, &campaign->answers[campaign->delivered_count++]);
     raft_set_max_inflight_entries(raft, usual_count);
+    if (raft->state == RAFT_LEADER && !was_leader) {
+        /* The node has won the term of these answers, in which it has voted for nobody else. */
+        CHECK(raft->current_term == campaign->ballot_term && raft->voted_for == raft->id);
+    }
     if (raft->state == RAFT_LEADER && campaign->ballot_ns != 0) {
         uint64_t now_ns = campaign->replica->now_ns;
         campaign->grace_end_ns =
