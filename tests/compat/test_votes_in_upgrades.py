@@ -11,6 +11,7 @@ from rolling_restarts import (await_voters, expect_voters, fleet, numbers, resta
 from takers import Takers
 
 KEEPS_VOTES, GIVES_VOTES_AWAY = "7d1e4b66", "8dd0ffa9"  # 0.6.0 and 0.7.0
+LAST_WITHOUT_ROLLBACK = "1ee6b66b"  # 0.10.0
 
 
 def switch(nodes, binaries):
@@ -67,3 +68,14 @@ def case_no_vote_before_upgrade():
         for node in sidecars + servers:
             switch([node], new)
             expect_voters(cluster, servers)
+
+
+@pytest.mark.timeout(600)
+def case_corrected_voters_in_upgrade():
+    """Votes move between nodes that correct libraft's rollback and nodes that do not. No lease is
+    lost on either way, and the votes return to the servers."""
+    old, new = release.build(LAST_WITHOUT_ROLLBACK), os.environ["TENURE_BUILD"]
+    with fleet(program=f"{old}/tenured") as (cluster, servers, sidecars):
+        for binaries in new, old:
+            switch_under_load(servers, sidecars, binaries)
+            await_voters(cluster, servers)
