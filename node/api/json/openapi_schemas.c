@@ -17,7 +17,7 @@ static const struct {
     const char *members;
 } schemas[] = {
     {"Outcomes", PROTO_SHAPE_OUTCOMES,
-     "One outcome for each key. After a wait, a lease began at least `waited_ms` after the request.",
+     "One outcome for each key. A lease began at least `waited_ms` after the request came.",
      POSITION "waited_ms?integer outcomes:[]Outcome"},
     {"Outcome", 0,
      "GRANTED, RENEWED, REESTABLISHED and RELEASED are success. UNKNOWN may have been done. Any "
