@@ -31,13 +31,16 @@ from tenure.errors import TenureError, UnavailableError, UnknownError
 logger = logging.getLogger("tenure.deerflow")
 
 _SILENCE_MS_MIN = 1500  # A failover is no outage, even if it outlasts a short deadline.
-_DOUBT_MS = 800  # for the probe's first answer: a write through a distant follower takes that
+_DOUBT_MS = 800  # for an answer to the probe: a write through a distant follower takes that
 _GAP_MS = 500  # between the deadline of one single call and the start of the next
 _PROBE_KEY = "outage-probe"  # Nobody holds it, so its renewal changes nothing.
 _PROBE_DEADLINE_MS = 5000  # The longest of any caller, so that a slow cluster can answer.
 _PROBE_PAUSE_S = 0.1  # after an error that the client does not retry by itself
 _EXTENSION_NS = (_PROBE_DEADLINE_MS + 1000) * NS_PER_MS
 _UNUSED_NS = 150_000 * NS_PER_MS  # DeerFlow's reaper calls once a minute.
+
+_TURN_VERBS = ("take", "reserve")  # A user's turn fails with these, and no loop calls them.
+_SINGLE_VERBS = (*_TURN_VERBS, "track", "release")  # DeerFlow does not soon repeat these.
 
 
 class Breaker:
@@ -57,20 +60,21 @@ class Breaker:
         self._missed: set[str] = set()
 
     @contextlib.contextmanager
-    def guard(self, *, is_single: bool = False, renews: str | None = None) -> Iterator[int]:
+    def guard(self, verb: str, *, renews: str | None = None) -> Iterator[int]:
         """Surrounds a call, and gives its ``deadline_ms``. In an outage it raises UnavailableError
         in place of making the call.
 
         Args:
-            is_single: the call is in no loop, and a user's turn depends on it.
-            renews: the key, if the call is a renewal. The probe makes it later if it fails in an
-                outage, so that a slow cluster cannot cut each pass short at the same sandboxes.
+            verb: the method of the store or the ledger.
+            renews: the key, if the call is a renewal. The probe sends it if it fails in an outage,
+                so that a slow cluster cannot cut each pass short at the same sandboxes.
         """
         began_ns = self._called_ns = now_ns()
         deadline_ms = self._client.deadline_ms
         try:
-            if not (is_single and self._admit(began_ns)) and self._is_open():
-                deadline_ms = self._wait_for_probe(began_ns + deadline_ms * NS_PER_MS)
+            if not (verb in _SINGLE_VERBS and self._admit(began_ns)) and self._is_open():
+                since_ns = began_ns if verb in _TURN_VERBS else self._opened_ns
+                deadline_ms = self._wait_for_probe(since_ns, began_ns + deadline_ms * NS_PER_MS)
             try:
                 yield deadline_ms
             except (UnavailableError, UnknownError) as error:
@@ -104,10 +108,11 @@ class Breaker:
         self._next_try_ns = at_ns + (deadline_ms + _GAP_MS) * NS_PER_MS
         return True
 
-    def _wait_for_probe(self, end_ns: int) -> int:
-        """Returns the milliseconds that are left to a call, if the probe is answered at once. One
-        lost request would otherwise end a whole loop, though the cluster is well."""
-        until_ns = min(self._opened_ns + _DOUBT_MS * NS_PER_MS, end_ns)
+    def _wait_for_probe(self, since_ns: int, end_ns: int) -> int:
+        """Returns the milliseconds that are left to a call, if the probe is answered soon after
+        ``since_ns``. A loop counts from the opening, so that one lost request does not end it. A
+        turn counts from its own start, because the cluster may be back before the probe knows."""
+        until_ns = min(since_ns + _DOUBT_MS * NS_PER_MS, end_ns)
         while self._is_open():
             if now_ns() >= until_ns:
                 raise UnavailableError(
@@ -139,30 +144,30 @@ class Breaker:
                 start_thread(new_thread(self._probe, "tenure-probe"))
 
     def _probe(self) -> None:
-        """The probe is a write, because a cluster whose disks hang may still answer reads."""
+        """The probe is a write, because a cluster whose disks hang may still answer reads. From
+        its second attempt on it renews the missed keys, because a cluster whose answers come too
+        late still makes the renewals."""
+        keys = [_PROBE_KEY]
         while self._open_until_ns:
             if now_ns() - self._called_ns > _UNUSED_NS:
                 self.reset()
                 return
             self._open_until_ns = now_ns() + _EXTENSION_NS
             try:
-                self._client.renew(_PROBE_KEY, ttl_ms=self._ttl_ms, deadline_ms=_PROBE_DEADLINE_MS)
+                self._renew(keys[:KEYS_MAX])
             except (UnavailableError, UnknownError) as error:
                 self._failure = error
                 time.sleep(_PROBE_PAUSE_S)
+                keys = keys[KEYS_MAX:] or list(self._missed) or [_PROBE_KEY]
                 continue
             except TenureError:
                 pass  # A refusal such as DENIED costs no wait, and the callers should see it.
             self._note_answer()
-        self._renew_missed()
-
-    def _renew_missed(self) -> None:
-        """A renewal never creates a lease or takes one, so a late one cannot harm a peer."""
         keys, self._missed = list(self._missed), set()
         for first in range(0, len(keys), KEYS_MAX):
             with contextlib.suppress(TenureError):  # DeerFlow's next pass tries again.
-                self._client.renew_many(
-                    keys[first:first + KEYS_MAX],
-                    ttl_ms=self._ttl_ms,
-                    deadline_ms=_PROBE_DEADLINE_MS,
-                )
+                self._renew(keys[first:first + KEYS_MAX])
+
+    def _renew(self, keys: list[str]) -> None:
+        """A renewal never creates a lease or takes one, so a late one cannot harm a peer."""
+        self._client.renew_many(keys, ttl_ms=self._ttl_ms, deadline_ms=_PROBE_DEADLINE_MS)

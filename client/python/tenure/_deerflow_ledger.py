@@ -147,7 +147,7 @@ class CapacityLedger:
     @contextlib.contextmanager
     def _failing_as(self, verb: str) -> Iterator[None]:
         try:
-            with self._breaker.guard(is_single=verb == "reserve"):
+            with self._breaker.guard(verb):
                 yield
         except TenureError as cause:
             raise self._error(

@@ -155,6 +155,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         """Makes it ours, also from a live peer. False: it is being torn down, by whomever."""
         try:
             outcome = self._resolve(
+                "take",
                 partial(self._client.take, sandbox_id, ttl_ms=self._ttl_ms),
                 partial(self._take_again, sandbox_id, now_ns()),
             )
@@ -168,7 +169,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         False: a peer has it, or without ``for_destroy`` we are tearing it down ourselves.
         """
         try:
-            with self._breaker.guard() as left_ms:
+            with self._breaker.guard("claim") as left_ms:
                 outcome = self._client.claim(
                     sandbox_id, ttl_ms=self._ttl_ms, destroy=bool(for_destroy), deadline_ms=left_ms
                 )
@@ -182,7 +183,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         Never makes a lease; turning LAPSED into a claim is the caller's decision.
         """
         try:
-            with self._breaker.guard(renews=sandbox_id) as left_ms:
+            with self._breaker.guard("renew", renews=sandbox_id) as left_ms:
                 outcome = self._client.renew(sandbox_id, ttl_ms=self._ttl_ms, deadline_ms=left_ms)
         except TenureError as error:
             _raise_unknown("renew", sandbox_id, error)
@@ -196,6 +197,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         self._breaker.forget(sandbox_id)
         try:
             outcome = self._resolve(
+                "release",
                 partial(self._client.release, sandbox_id),
                 lambda left_ms: self._client.release(sandbox_id, deadline_ms=left_ms()),
             )
@@ -207,7 +209,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def owner(self, sandbox_id: str) -> str | None:
         """Who has it, also if it is being torn down; None: nobody. Sees every earlier write."""
         try:
-            with self._breaker.guard() as left_ms:
+            with self._breaker.guard("owner") as left_ms:
                 lease = self._client.owner(sandbox_id, deadline_ms=left_ms)
         except TenureError as error:
             _raise_unknown("owner", sandbox_id, error)
@@ -219,7 +221,10 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         self._client.close()
 
     def _resolve(
-        self, call: Callable[..., Outcome], again: Callable[[Callable[[], int]], Outcome | None]
+        self,
+        verb: str,
+        call: Callable[..., Outcome],
+        again: Callable[[Callable[[], int]], Outcome | None],
     ) -> Outcome:
         """Makes the call. If a failover leaves it UNKNOWN, ``again`` goes on in the time that is
         left, or returns None if it cannot. The client has ruled out a late first call by then."""
@@ -228,7 +233,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         def left_ms() -> int:
             return max((end_ns - now_ns()) // NS_PER_MS, DEADLINE_MS_MIN)
 
-        with self._breaker.guard(is_single=True) as first_ms:
+        with self._breaker.guard(verb) as first_ms:
             try:
                 return call(deadline_ms=first_ms)
             except UnknownError as error:

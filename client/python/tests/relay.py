@@ -7,11 +7,12 @@ import time
 
 
 class Relay:
-    """Requests take `delay_s`. The next `drops` replies break their connection instead."""
+    """Requests take `delay_s`, and replies `reply_delay_s`. The next `drops` replies break their
+    connection instead."""
 
     def __init__(self, path, node_path):
         self.path, self._node_path = str(path), node_path
-        self.delay_s = self.drops = 0
+        self.delay_s = self.reply_delay_s = self.drops = 0
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(self.path)
         self._listener.listen()
@@ -35,9 +36,8 @@ class Relay:
     def _copy(self, source, target, is_request):
         with contextlib.suppress(OSError), source:
             while data := source.recv(1 << 16):
-                if is_request:
-                    time.sleep(self.delay_s)
-                elif self.drops:
+                time.sleep(self.delay_s if is_request else self.reply_delay_s)
+                if self.drops and not is_request:
                     self.drops -= 1
                     break
                 target.sendall(data)

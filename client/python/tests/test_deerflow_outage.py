@@ -51,6 +51,12 @@ def new_store(path, deadline_ms=DEADLINE_MS):
         owner_id="gateway", socket_path=path, ttl_seconds=600, deadline_ms=deadline_ms))
 
 
+def new_ledger(path):
+    client = tenure.Client(path, owner=_deerflow_ledger.OWNER, deadline_ms=DEADLINE_MS)
+    return contextlib.closing(_deerflow_ledger.CapacityLedger(
+        client, hard_limit=1, key_prefix="test", status=str, error=OwnershipBackendError))
+
+
 def probes():
     return [thread for thread in threading.enumerate() if thread.name == "tenure-probe"]
 
@@ -94,10 +100,9 @@ def test_slow_loop_waits_once(node, store):
         assert not has_waited(store.owner, key)
 
 
-@pytest.mark.parametrize("verb", ["take", "release"])
-def test_single_calls_in_a_row_wait_only_at_first(node, store, verb):
+def test_releases_in_a_row_wait_only_at_first(node, store):
     node.stop()
-    assert sum(has_waited(getattr(store, verb), key) for key in SANDBOXES) <= 3
+    assert sum(has_waited(store.release, key) for key in SANDBOXES) <= 3
 
 
 def test_single_calls_outlast_a_restart_that_takes_over_a_deadline(node, store):
@@ -133,10 +138,21 @@ def test_one_turn_of_a_later_crowd_waits_and_is_served_when_the_node_returns(nod
     assert [turn.result() for turn in turns if not turn.exception()] == [True]
 
 
+@pytest.mark.parametrize("verb", ["take", "reserve"])
+def test_turns_that_begin_before_the_probe_has_its_answer_are_served(node, tmp_path, verb):
+    with Relay(tmp_path / "relay", node.socket_path) as relay, ThreadPoolExecutor(10) as pool:
+        with (new_store if verb == "take" else new_ledger)(relay.path) as made:
+            with node.silent():
+                assert has_waited(getattr(made, verb), "first")
+                time.sleep(DEADLINE_MS / 1000)
+                relay.delay_s = 0.2
+            assert all(pool.map(getattr(made, verb), SANDBOXES[:10]))
+
+
 def test_turn_is_served_before_the_probe_has_its_answer(node, store, monkeypatch):
     monkeypatch.setattr(_deerflow_breaker, "start_thread", lambda thread: None)
     node.stop()
-    while has_waited(store.take, "first"):
+    while has_waited(store.release, "first"):
         pass
     node.start()
     time.sleep(1)
@@ -162,6 +178,18 @@ def test_renewals_that_were_not_tried_are_made_when_the_node_returns(node, store
         assert (client.owner(taken).owner, client.count().count) == ("peer", 49)
 
 
+def test_renewals_are_sent_while_every_answer_comes_too_late(node, tmp_path, monkeypatch):
+    monkeypatch.setattr(_deerflow_breaker, "KEYS_MAX", 3)
+    monkeypatch.setattr(_deerflow_breaker, "_PROBE_DEADLINE_MS", 1000)
+    with Relay(tmp_path / "relay", node.socket_path) as relay, new_store(relay.path) as store:
+        with tenure.Client(node.socket_path) as client:
+            client.claim_many(SANDBOXES[:6], ttl_ms=60_000, owner="gateway")
+            relay.reply_delay_s = 6
+            assert [has_waited(store.renew, key) for key in SANDBOXES[:6]] == [True] + 5 * [False]
+            wait_until(lambda: all(lease.ms_left > 60_000 for lease in client.leases()),
+                       "all are renewed")
+
+
 @pytest.mark.parametrize("is_in_flight", [False, True])
 def test_closed_store_renews_nothing(node, store, is_in_flight):
     with tenure.Client(node.socket_path) as client, ThreadPoolExecutor(1) as pool:
@@ -183,7 +211,7 @@ def test_only_an_answer_to_a_write_ends_the_outage(node, store, error, is_over):
     def renew(*_, **__):
         raise error("said the node")
 
-    store._client.renew = renew
+    store._client.renew_many = renew
     with node.unavailable():
         assert has_waited(store.owner, "first")
     time.sleep(1)
@@ -240,14 +268,22 @@ def test_probe_of_a_store_that_nobody_uses_ends(node, store, monkeypatch):
     assert answers(store)
 
 
-def test_loop_over_the_ledger_waits_once(node):
-    client = tenure.Client(node.socket_path, owner=_deerflow_ledger.OWNER, deadline_ms=DEADLINE_MS)
-    with contextlib.closing(_deerflow_ledger.CapacityLedger(
-            client, hard_limit=1, key_prefix="test", status=str,
-            error=OwnershipBackendError)) as ledger:
+def test_loop_over_the_ledger_waits_only_at_first(node):
+    with new_ledger(node.socket_path) as ledger:
         node.stop()
         assert has_waited(ledger.revision)
-        assert not any(has_waited(call, key) for key in SANDBOXES
-                       for call in (ledger.track, ledger.release))
+        assert sum(has_waited(call, key) for key in SANDBOXES
+                   for call in (ledger.track, ledger.release)) <= 2
         node.start()
         assert ledger.reserve("token") == "NOT_READY"
+
+
+@pytest.mark.parametrize("verb", ["track", "release"])
+def test_ledger_outlasts_a_restart_that_takes_over_a_deadline(node, verb):
+    with new_ledger(node.socket_path) as ledger, ThreadPoolExecutor(1) as pool:
+        node.stop()
+        assert has_waited(ledger.revision)
+        call = pool.submit(getattr(ledger, verb), "box")
+        time.sleep(1.2)
+        node.start()
+        call.result()
