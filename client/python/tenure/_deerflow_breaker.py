@@ -31,7 +31,7 @@ from tenure.errors import TenureError, UnavailableError, UnknownError
 logger = logging.getLogger("tenure.deerflow")
 
 _SILENCE_MS_MIN = 1500  # A failover is no outage, even if it outlasts a short deadline.
-_DOUBT_MS = 800  # for an answer to the probe: a write through a distant follower takes that
+_DOUBT_MS = 800  # for the probe's first answer: a write through a distant follower takes that
 _GAP_MS = 500  # between the deadline of one single call and the start of the next
 _PROBE_KEY = "outage-probe"  # Nobody holds it, so its renewal changes nothing.
 _PROBE_DEADLINE_MS = 5000  # The longest of any caller, so that a slow cluster can answer.
@@ -73,8 +73,7 @@ class Breaker:
         deadline_ms = self._client.deadline_ms
         try:
             if not (verb in _SINGLE_VERBS and self._admit(began_ns)) and self._is_open():
-                since_ns = began_ns if verb in _TURN_VERBS else self._opened_ns
-                deadline_ms = self._wait_for_probe(since_ns, began_ns + deadline_ms * NS_PER_MS)
+                deadline_ms = self._wait_for_probe(verb, began_ns)
             try:
                 yield deadline_ms
             except (UnavailableError, UnknownError) as error:
@@ -108,11 +107,14 @@ class Breaker:
         self._next_try_ns = at_ns + (deadline_ms + _GAP_MS) * NS_PER_MS
         return True
 
-    def _wait_for_probe(self, since_ns: int, end_ns: int) -> int:
-        """Returns the milliseconds that are left to a call, if the probe is answered soon after
-        ``since_ns``. A loop counts from the opening, so that one lost request does not end it. A
-        turn counts from its own start, because the cluster may be back before the probe knows."""
-        until_ns = min(since_ns + _DOUBT_MS * NS_PER_MS, end_ns)
+    def _wait_for_probe(self, verb: str, began_ns: int) -> int:
+        """Returns the milliseconds that are left to a call, if the probe is answered soon. One lost
+        request would otherwise end a whole loop, though the cluster is well. A turn waits for half
+        of its own deadline, because the probe may notice a second late that the cluster is back."""
+        end_ns = began_ns + self._client.deadline_ms * NS_PER_MS
+        until_ns = min(self._opened_ns + _DOUBT_MS * NS_PER_MS, end_ns)
+        if verb in _TURN_VERBS:
+            until_ns = max(until_ns, (began_ns + end_ns) // 2)
         while self._is_open():
             if now_ns() >= until_ns:
                 raise UnavailableError(

@@ -149,6 +149,18 @@ def test_turns_that_begin_before_the_probe_has_its_answer_are_served(node, tmp_p
             assert all(pool.map(getattr(made, verb), SANDBOXES[:10]))
 
 
+def test_turns_outlast_a_probe_that_needs_over_a_second(node):
+    """TCP repeats a lost attempt to connect only after a second."""
+    with new_store(node.socket_path, deadline_ms=5000) as store, ThreadPoolExecutor(10) as pool:
+        node.stop()
+        assert has_waited(store.owner, "first")
+        time.sleep(5)
+        turns = pool.map(store.take, SANDBOXES[:10])
+        time.sleep(1.1)
+        node.start()
+        assert all(turns)
+
+
 def test_turn_is_served_before_the_probe_has_its_answer(node, store, monkeypatch):
     monkeypatch.setattr(_deerflow_breaker, "start_thread", lambda thread: None)
     node.stop()
