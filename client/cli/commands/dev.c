@@ -13,6 +13,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
@@ -92,7 +93,8 @@ static enum exit_code start(struct cli *cli, struct dev *dev);
 static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
 static bool make_directories(const char *dir);
-static void hide_from_git(const char *directory, const char *pattern);
+static void hide_from_git(const char *directory, const char *pattern, const char *secret);
+static bool is_ignored(const char *gitignore, const char *name);
 static bool node_open(struct dev *dev, unsigned number, bool create);
 static bool choose_socket(const struct dev *dev, struct dev_node *node);
 static bool path_of(char *out, const char *directory, const char *name);
@@ -208,7 +210,7 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
         code = dev_token_make(cli, first->client, dev->client_token, dev->until_ns);
     }
     if (access(dev->client_token, F_OK) == 0) {
-        hide_from_git(dev->dir, "/" CLIENT_TOKEN);
+        hide_from_git(dev->dir, "/" CLIENT_TOKEN, CLIENT_TOKEN);
     }
     if (code == EXIT_CODE_DONE) {
         show(cli, dev);
@@ -373,14 +375,45 @@ static bool make_directories(const char *dir)
 }
 
 /* People try Tenure inside their projects, where `git add` would find the CA's key and the token.
- * A .gitignore that is there already may be the user's, and so stays as it is. One that cannot be
+ * So this writes a .gitignore with `pattern`. One that is there already may be the user's: it stays
+ * as it is, with a warning unless it covers the file or directory `secret`. One that cannot be
  * written is reported, but does not keep the cluster from starting. */
-static void hide_from_git(const char *directory, const char *pattern)
+static void hide_from_git(const char *directory, const char *pattern, const char *secret)
 {
     char path[PATH_MAX];
-    if (path_of(path, directory, ".gitignore") && access(path, F_OK) != 0) {
-        (void)write_line(path, pattern);
+    if (!path_of(path, directory, ".gitignore")) {
+        return;
     }
+    if (access(path, F_OK) != 0) {
+        (void)write_line(path, pattern);
+    } else if (!is_ignored(path, secret)) {
+        fprintf(stderr, "tenure: git may add the secret %s; put the line %s into ", secret,
+                pattern);
+        print_text(stderr, path);
+        fputc('\n', stderr);
+    }
+}
+
+/* True if the file `gitignore` excludes `name` in its own directory. As in git, the last line that
+ * matches decides. Git's other sources of patterns are not read. */
+static bool is_ignored(const char *gitignore, const char *name)
+{
+    FILE *file = fopen(gitignore, "re");
+    if (file == NULL) {
+        return false;
+    }
+    bool ignored = false;
+    char line[PATH_MAX];
+    while (fgets(line, sizeof line, file) != NULL) {
+        line[strcspn(line, "\r\n")] = '\0';
+        const char *pattern = line[0] == '!' ? line + 1 : line;
+        pattern += strncmp(pattern, "**/", 3) == 0 ? 3 : strspn(pattern, "/");
+        if (fnmatch(pattern, name, 0) == 0) {
+            ignored = line[0] != '!';
+        }
+    }
+    (void)fclose(file);
+    return ignored;
 }
 
 static bool node_open(struct dev *dev, unsigned number, bool create)
@@ -416,7 +449,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         complain(node->directory, strerror(errno));
         return false;
     }
-    hide_from_git(node->directory, "*");
+    hide_from_git(node->directory, "*", "data");
     struct tenure_options options = {.socket = node->socket, .deadline_ms = WRITE_MS_MAX};
     struct tenure_failure failure;
     if (tenure_client_create(&options, &node->client, &failure) != TENURE_ERROR_NONE) {

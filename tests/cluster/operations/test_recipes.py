@@ -249,3 +249,21 @@ def case_dev_remote():
             shell.run("git init")
             added = shell.run("git ls-files -o --exclude-standard dev | cat")
             check(added == (0, ["dev/.gitignore"]), f"git would add {added}")
+
+
+def case_dev_remote_beside_a_gitignore():
+    """The user's .gitignore stays as it is, and the command warns of each secret that it omits."""
+    with Network(2) as network, checkout(".", network.on(0)) as shell:
+        for path, text, exposed in (
+            (".gitignore", "*.o\n# client.token\n", ["client.token"]),
+            (".gitignore", "*.token\n!client.token\n", ["client.token"]),
+            (".gitignore", "*.o\n/client.token", []),
+            (".gitignore", "**/*.token\r\n*.o\r\n", []),
+            ("1/.gitignore", "*.o\n", ["data"]),
+        ):
+            file = pathlib.Path(shell.folder, path)
+            file.write_bytes(text.encode())
+            code, lines = shell.run("tenure cluster dev 1 --dir . --remote 10.77.0.1")
+            warned = re.findall(r"git may add the secret (\S+);", "\n".join(lines))
+            check((code, warned) == (0, exposed), f"with {text!r} in {path}: {code}, {lines}")
+            check(file.read_bytes() == text.encode(), f"{path} has changed")
