@@ -55,6 +55,16 @@ def test_archives_build_without_a_deprecation(source, tmp_path):
     check_installation(f"{tmp_path}/target", {"PYTHONPATH": f"{tmp_path}/target"})
 
 
+def test_builds_with_the_oldest_setuptools_that_it_allows(source, tmp_path):
+    [oldest] = re.findall(r'"setuptools>=([\d.]+)"', (PACKAGE / "pyproject.toml").read_text())
+    python = tmp_path / "old/bin/python"
+    run("uv", "venv", "--python", "/usr/bin/python3", tmp_path / "old")
+    run("uv", "pip", "install", "--python", python, f"setuptools=={oldest}", "wheel")
+    run("uv", "pip", "install", "--python", python, "--no-build-isolation", "--no-cache",
+        "--no-deps", "--target", tmp_path / "target", source["git"])
+    check_installation(f"{tmp_path}/target", {"PYTHONPATH": f"{tmp_path}/target"})
+
+
 @pytest.mark.parametrize("kind", ["wheel", "git"])
 @pytest.mark.parametrize("installer", ["pip", "uv pip"])
 def test_installs(source, tmp_path, installer, kind):
