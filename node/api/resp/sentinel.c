@@ -98,8 +98,8 @@ static void put_masters(struct resp_caller *caller, const struct resp_master *ma
     }
 }
 
-/* A node that is not ready answers IDONTKNOW, which Sentinel's specification has for a sentinel
- * that cannot tell. Predis would take a nil for an address. */
+/* A node that is not ready answers with an error, so that the client asks the next node. Sentinel's
+ * specification has only an address or a nil here, but Predis would take a nil for an address. */
 static void put_address(struct resp_caller *caller, struct slice name,
                         const struct resp_master *master, bool is_up)
 {
