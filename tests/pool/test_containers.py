@@ -158,7 +158,8 @@ def environment_and_limits_reach_the_container(bed):
 
 
 def a_specs_proxy_wins_over_the_hosts(bed):
-    """Docker reads the host's proxy from config.json, and Podman from its environment."""
+    """Docker reads the host's proxy from config.json, and Podman from its environment. The first
+    and third rows also fail if an --env without a value unsets the value from --env-file."""
     host, own = "http://host:secret@127.0.0.1:1", "http://own:secret@127.0.0.1:2"
     with open(os.path.join(bed.folder, "config.json"), "w") as file:
         json.dump({"proxies": {"default": {"httpsProxy": host, "ftpProxy": host}}}, file)
