@@ -192,3 +192,24 @@ def case_no_twin(rounds):
                 moved.kill()
                 cluster.restart(moved)
             expect_no_twin(cluster)
+
+
+def case_moved_directory():
+    """The directory of a stopped node may be renamed, or copied and then deleted."""
+    def copy_and_delete(old, new):
+        subprocess.run(["cp", "-a", old, new], check=True)
+        shutil.rmtree(old)
+
+    with Cluster(3) as cluster:
+        for number, move in enumerate((os.rename, copy_and_delete)):
+            node = cluster.leader()
+            grant(cluster, node, f"before-{number}")
+            node_id = node.status()["node_id"]
+            check(node.stop() == 0, "the node does not stop gracefully")
+            move(node.data, f"{node.data}-moved")
+            node.data += "-moved"
+            cluster.restart(node)
+            check(node.status()["node_id"] == node_id, "the moved node has another id")
+            grant(cluster, node, f"after-{number}")
+            cluster.digests()
+        expect_no_twin(cluster)
