@@ -19,6 +19,11 @@ void join_destroy(struct join *join);
  * `out_why`. */
 NODISCARD enum status join_check(struct join *join, bool is_new, char *out_why, size_t why_len);
 
+/* Checks that the join token, if there is one, suits the member that `view` describes. Call it
+ * after keyring_load(). Writes no file, and fails as join_open() does. */
+NODISCARD enum status join_check_member(const struct join *join, const struct replica_view *view,
+                                        char *out_why, size_t why_len);
+
 /* Prepares the JOIN request, or begins to wait for the token's file. Call it after keyring_open().
  * On failure, writes the reason to `out_why`, and returns INVALID for a bad configuration or
  * INCOMPATIBLE for a token of another cluster. */

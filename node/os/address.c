@@ -12,6 +12,8 @@
 
 #define GROUPS 8u
 
+static struct address unmap(const struct address *address);
+static bool covers(const struct address *wide, const struct address *other);
 static bool parse_ip(int family, struct slice text, uint8_t *out_ip);
 static void format_v6(const uint8_t *ip, char out_text[ADDRESS_TEXT_LEN]);
 
@@ -102,6 +104,31 @@ bool address_is_any(const struct address *address)
         }
     }
     return true;
+}
+
+bool address_overlaps(const struct address *a, const struct address *b)
+{
+    struct address first = unmap(a);
+    struct address second = unmap(b);
+    return a->port != 0 && (covers(&first, &second) || covers(&second, &first));
+}
+
+/* Turns an IPv4-mapped IPv6 address into the IPv4 address. */
+static struct address unmap(const struct address *address)
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    if (!address->v6 || memcmp(address->ip, mapped, sizeof mapped) != 0) {
+        return *address;
+    }
+    struct address v4 = {.port = address->port};
+    memcpy(v4.ip, address->ip + sizeof mapped, sizeof address->ip - sizeof mapped);
+    return v4;
+}
+
+static bool covers(const struct address *wide, const struct address *other)
+{
+    return address_equal(wide, other) ||
+           (wide->port == other->port && address_is_any(wide) && (wide->v6 || !other->v6));
 }
 
 /* Parses an IP address, and returns true if it is valid. Rejects IPv6 scopes, and leading zeros

@@ -42,4 +42,8 @@ bool address_is_loopback(const struct address *address);
  * cannot connect to. */
 bool address_is_any(const struct address *address);
 
+/* Returns true if sockets at the two addresses would conflict. As in Linux, [::] occupies its port
+ * on all addresses, and 0.0.0.0 on all IPv4 addresses. Port 0 conflicts with nothing. */
+bool address_overlaps(const struct address *a, const struct address *b);
+
 #endif

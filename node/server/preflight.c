@@ -73,12 +73,6 @@ bool preflight_is_locked(const char *dir)
     return locked;
 }
 
-bool preflight_is_socket(const char *path)
-{
-    struct stat about;
-    return lstat(path, &about) == 0 && S_ISSOCK(about.st_mode);
-}
-
 /* Normalizes a path that need not exist: resolves the part that exists, and appends the remaining
  * names. The result ends with a slash, so that a prefix of it is a directory above it. */
 static void resolve_path(const char *path, char out_path[RESOLVED_LEN])

@@ -18,9 +18,6 @@ bool preflight_is_new(const char *dir);
 /* Returns true if a running node holds the lock of the data directory. */
 bool preflight_is_locked(const char *dir);
 
-/* Returns true if the path is a socket, regardless of its owner. Does not follow a symlink. */
-bool preflight_is_socket(const char *path);
-
 /* Returns false, and logs why, if the paths of the data directory and the sockets cannot all be
  * created. Logs a warning for each address to listen on that the host does not have yet. */
 bool preflight_check_config(const struct config *config, struct log *log);

@@ -104,6 +104,12 @@ void disk_options_init(struct disk_options *options);
 NODISCARD enum status disk_open(const char *dir, struct disk **out_disk,
                                 struct disk_detail *out_detail);
 
+/* Opens the data directory only for disk_identity_load() and disk_marked(), without a lock or a
+ * write. Returns STATUS_UNINITIALISED if it does not exist, or STATUS_IO if disk_open() would lack
+ * access to a file in it. */
+NODISCARD enum status disk_peek(const char *dir, struct disk **out_disk,
+                                struct disk_detail *out_detail);
+
 /* Returns the descriptor of the lock file. The disk owns it and keeps it open until
  * disk_close(). */
 int disk_lock_fd(const struct disk *disk);

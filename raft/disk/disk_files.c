@@ -231,7 +231,7 @@ static enum status expect_no_log(const struct disk *disk, struct disk_detail *de
     disk_raft_path(disk, path);
     DIR *dir = opendir(path);
     if (dir == NULL) {
-        return disk_failed(detail, "open", path);
+        return errno == ENOENT ? STATUS_OK : disk_failed(detail, "open", path);
     }
     enum status status = STATUS_OK;
     for (struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
@@ -568,7 +568,24 @@ static enum status disk_open_dir(struct disk *disk, struct disk_detail *detail)
     return watermark_open(disk, detail);
 }
 
-enum status disk_open(const char *dir, struct disk **out_disk, struct disk_detail *out_detail)
+static enum status disk_peek_dir(struct disk *disk, struct disk_detail *detail)
+{
+    disk->dir_fd = open(disk->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (disk->dir_fd < 0) {
+        return errno == ENOENT ? STATUS_UNINITIALISED : disk_failed(detail, "open", disk->dir);
+    }
+    const char *const names[] = {"lock", "watermark", "raft"};
+    for (size_t idx = 0; idx < sizeof(names) / sizeof(names[0]); idx++) {
+        if (faccessat(disk->dir_fd, names[idx], R_OK | W_OK, AT_EACCESS) != 0 && errno != ENOENT) {
+            return disk_failed(detail, "open", names[idx]);
+        }
+    }
+    return STATUS_OK;
+}
+
+static enum status disk_create(const char *dir,
+                               enum status (*open_dir)(struct disk *, struct disk_detail *),
+                               struct disk **out_disk, struct disk_detail *out_detail)
 {
     struct disk *disk = xcalloc(1, sizeof(*disk));
     disk->dir_fd = -1;
@@ -581,7 +598,7 @@ enum status disk_open(const char *dir, struct disk **out_disk, struct disk_detai
         status = STATUS_INVALID;
     } else {
         (void)snprintf(disk->dir, sizeof(disk->dir), "%s", dir);
-        status = disk_open_dir(disk, out_detail);
+        status = open_dir(disk, out_detail);
     }
     if (status != STATUS_OK) {
         disk_free(disk);
@@ -589,6 +606,16 @@ enum status disk_open(const char *dir, struct disk **out_disk, struct disk_detai
     }
     *out_disk = disk;
     return STATUS_OK;
+}
+
+enum status disk_open(const char *dir, struct disk **out_disk, struct disk_detail *out_detail)
+{
+    return disk_create(dir, disk_open_dir, out_disk, out_detail);
+}
+
+enum status disk_peek(const char *dir, struct disk **out_disk, struct disk_detail *out_detail)
+{
+    return disk_create(dir, disk_peek_dir, out_disk, out_detail);
 }
 
 void disk_raft_path(const struct disk *disk, char out_path[PATH_LEN_MAX + 8])

@@ -54,6 +54,8 @@ static enum status store_identity(struct replica *replica, const struct disk_ide
 static enum status bootstrap_cluster(struct replica *replica, const struct disk_identity *identity);
 static void config_default(struct replica_config *config);
 static enum status open_disk(struct replica *replica, char *out_why);
+static enum status load_identity(struct disk *disk, struct disk_identity *out_identity,
+                                 struct disk_detail *out_detail);
 static enum status start(struct replica *replica, bool bootstrap, char *out_why);
 static enum status start_disk(struct replica *replica, bool *bootstrap, struct raft_io **out_io,
                               char *out_why);
@@ -127,6 +129,28 @@ enum status replica_open(const struct replica_config *config,
     }
     *out_replica = replica;
     return status;
+}
+
+enum status replica_peek(const char *dir, struct replica_view *out_view, char *out_why)
+{
+    struct disk *disk = NULL;
+    struct disk_identity identity = {0};
+    struct disk_detail detail = {""};
+    enum status status = disk_peek(dir, &disk, &detail);
+    if (status == STATUS_OK) {
+        status = load_identity(disk, &identity, &detail);
+        disk_close(disk, NULL, NULL);
+    }
+    if (status != STATUS_OK && status != STATUS_UNINITIALISED) {
+        (void)snprintf(out_why, WHY_LEN, "%.*s", (int)(WHY_LEN - 1), detail.text);
+        return status;
+    }
+    *out_view = (struct replica_view){
+        .state = identity.node_id != 0 ? REPLICA_STATE_RUNNING : REPLICA_STATE_EMPTY,
+        .node_id = identity.node_id,
+        .identity = identity.cluster,
+    };
+    return STATUS_OK;
 }
 
 int replica_lock_fd(const struct replica *replica)
@@ -375,28 +399,33 @@ static enum status open_disk(struct replica *replica, char *out_why)
     struct disk_detail detail = {""};
     enum status status = disk_open(replica->config.dir, &replica->disk, &detail);
     if (status == STATUS_OK) {
-        status = disk_identity_load(replica->disk, &replica->identity, &detail);
-        if (status == STATUS_UNINITIALISED) {
-            replica->identity.node_id = 0;
-            return STATUS_OK;
-        }
-        if (status == STATUS_OK && disk_marked(replica->disk, DISK_MARK_CONTRADICTED)) {
-            (void)snprintf(out_why, WHY_LEN,
-                           "contradicted: a leader lacked entries committed here. Unless this node "
-                           "was rolled back to an older copy, it has the only good copy: stop all "
-                           "nodes, run `tenure cluster recover --yes-i-know` here, and let the "
-                           "others join with empty directories");
-            return STATUS_CORRUPT;
-        }
+        status = load_identity(replica->disk, &replica->identity, &detail);
+    }
+    if (status != STATUS_OK) {
+        (void)snprintf(out_why, WHY_LEN, "%.*s", (int)(WHY_LEN - 1), detail.text);
+    } else if (replica->identity.node_id != 0) {
         /* The bootstrap may have completed once already, and its log been lost. Tokens issued then
          * are below a floor taken from today's clock, but not below the stored floor. */
         struct disk_bootstrap *bootstrap = &replica->identity.bootstrap;
         bootstrap->token_floor = max_u64(bootstrap->token_floor, replica->config.token_floor);
     }
-    if (status != STATUS_OK) {
-        (void)snprintf(out_why, WHY_LEN, "%.*s", (int)(WHY_LEN - 1), detail.text);
-    }
     return status;
+}
+
+/* Leaves *out_identity unchanged if the node is in no cluster yet, which is no error. */
+static enum status load_identity(struct disk *disk, struct disk_identity *out_identity,
+                                 struct disk_detail *out_detail)
+{
+    enum status status = disk_identity_load(disk, out_identity, out_detail);
+    if (status == STATUS_OK && disk_marked(disk, DISK_MARK_CONTRADICTED)) {
+        (void)snprintf(out_detail->text, sizeof out_detail->text,
+                       "contradicted: a leader lacked entries committed here. Unless this node "
+                       "was rolled back to an older copy, it has the only good copy: stop all "
+                       "nodes, run `tenure cluster recover --yes-i-know` here, and let the "
+                       "others join with empty directories");
+        return STATUS_CORRUPT;
+    }
+    return status == STATUS_UNINITIALISED ? STATUS_OK : status;
 }
 
 /* Starts the replica after the node's own startup, when it bootstraps or joins a cluster. A failure

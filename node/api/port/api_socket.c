@@ -87,12 +87,12 @@ enum status api_socket_check(const struct api_socket_config *config, char *out_w
     if (place.directory < 0) {
         return st;
     }
-    if (st == STATUS_OK) {
-        st = check_place(socket.path, &place, false, out_why);
-    }
     if (st == STATUS_OK &&
         faccessat(AT_FDCWD, place.directory_path, W_OK | X_OK, AT_EACCESS) != 0) {
         st = refuse_socket_path(out_why, STATUS_IO, socket.path, strerror(errno));
+    }
+    if (st == STATUS_OK) {
+        st = check_place(socket.path, &place, false, out_why);
     }
     (void)close(place.directory);
     return st;
@@ -311,7 +311,10 @@ static enum status check_place(const char *path, const struct place *place, bool
         return refuse_socket_path(out_why, STATUS_INVALID, path, "exists and is not a socket");
     }
     if (about.st_uid != geteuid()) {
-        return refuse_socket_path(out_why, STATUS_INVALID, path, "is the socket of another user");
+        /* A check tells a socket in use apart: its process may remove it before the start. */
+        bool is_in_use = !clear && probe(path, out_why) == STATUS_IN_USE;
+        return refuse_socket_path(out_why, is_in_use ? STATUS_IN_USE : STATUS_INVALID, path,
+                                  "is the socket of another user");
     }
     enum status st = probe(path, out_why);
     if (st != STATUS_OK || !clear) {

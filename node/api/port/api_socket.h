@@ -59,7 +59,8 @@ struct api_socket {
 NODISCARD enum status api_socket_bind(const struct api_socket_config *config,
                                       struct api_socket *out_socket, char *out_why);
 
-/* Reports the errors that api_socket_bind() would report, without changing any file. */
+/* Reports the errors that api_socket_bind() would report, without changing any file. Returns
+ * STATUS_IN_USE only if nothing else is wrong. */
 NODISCARD enum status api_socket_check(const struct api_socket_config *config, char *out_why);
 
 /* Checks that the path still leads to this socket, and binds a new socket there if it does not.

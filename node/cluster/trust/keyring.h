@@ -14,8 +14,13 @@ struct keyring *keyring_create(struct context *context, struct address_book *boo
                                struct discovery *discovery);
 void keyring_destroy(struct keyring *keyring);
 
-/* Reads and validates the file `credentials`, and puts its contents to use. Call it once, after the
- * replica and the links are open. On failure, writes the reason to `out_why`. */
+/* Reads the file `credentials`, and validates it for the node that `view` describes. Writes no
+ * file. On failure, writes the reason to `out_why`. */
+NODISCARD enum status keyring_load(struct keyring *keyring, const struct replica_view *view,
+                                   char *out_why, size_t why_len);
+
+/* Calls keyring_load(), and puts the credentials to use. Call it once, after the replica and the
+ * links are open. */
 NODISCARD enum status keyring_open(struct keyring *keyring, char *out_why, size_t why_len);
 
 /* Returns the writer of the file `credentials`, or NULL before keyring_open(). The keyring's owner

@@ -1,0 +1,19 @@
+/* Tells whether a port or socket that is in use belongs to the node that runs on a data directory.
+ * Such an address is no obstacle to a restart. These calls block, and change no file. */
+#ifndef NODE_SERVER_RUNNING_NODE_H_
+#define NODE_SERVER_RUNNING_NODE_H_
+
+#include <stdbool.h>
+
+enum listener_owner {
+    LISTENER_OWNER_NODE,    /* the running node, which frees the address when it stops */
+    LISTENER_OWNER_OTHER,   /* another process; always so if no node runs on the directory */
+    LISTENER_OWNER_UNKNOWN, /* a node runs, but this process cannot see what it has open */
+};
+
+/* Returns who is in the way of a listener at `address`, which is IP:PORT or the path of a unix
+ * socket. Call it after the address was found in use. With `has_udp`, the port is needed for UDP
+ * as well as TCP. */
+enum listener_owner running_node_find_owner(const char *dir, const char *address, bool has_udp);
+
+#endif
