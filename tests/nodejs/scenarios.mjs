@@ -174,6 +174,26 @@ await {
     assert.deepEqual(warnings, []);
   },
 
+  // A waiter at a node renews its ticket every 2.5 s. The first crowd has all such places.
+  async crowd_cost() {
+    let asks = 0;
+    const tenure = connect({ urls: await proxy((path) => void (asks += path === "/v1/acquire")) });
+    const gate = { permits: [{ key: "gate", exclusive: true }] };
+    const quota = { permits: [{ key: "gate", limit: 2 }] };
+    const held = [await tenure.acquire("hot"), await tenure.acquire("shut", gate)];
+    const crowds = [times(70, () => tenure.hold("hot", () => {}))];
+    while (asks < 140) await sleep(50);
+    crowds.push(times(15, () => tenure.hold("gate", () => {}, { limit: 2 })),
+      times(15, (i) => tenure.hold(`job/${i}`, () => {}, quota)));
+    await sleep(1000);
+    const before = asks, began = performance.now();
+    await sleep(5000);
+    const each = (asks - before) / 100, rounds = (performance.now() - began) / 2500;
+    assert.ok(each <= rounds + 1, `each waiter has asked ${each} times in ${rounds} rounds`);
+    for (const lock of held) await lock.release();
+    await Promise.all(crowds);
+  },
+
   // Meanwhile other holds begin, and are given up while their requests are under way.
   async slow() {
     const tenure = connect();

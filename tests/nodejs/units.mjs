@@ -1,10 +1,11 @@
-// Unit tests of the client's timers and pool. They need no cluster: `node units.mjs`.
+// Unit tests of the client's timers, lines and pool. They need no cluster: `node units.mjs`.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
 import { test } from "node:test";
 
 import { Credentials } from "../../client/node/src/credentials.mjs";
+import { Lines } from "../../client/node/src/lines.mjs";
 import { Pool } from "../../client/node/src/pool.mjs";
 import { after, backoff, sleep, waitAtMost } from "../../client/node/src/timers.mjs";
 
@@ -38,6 +39,25 @@ test("a time in the past is now, and one beyond the range is never", async () =>
 test("waitAtMost ends with its task or its time", async () => {
   const waits = [waitAtMost(1e6, sleep(1)), waitAtMost(1, new Promise(() => {}))];
   assert.notEqual(await Promise.race([Promise.all(waits), sleep(200, "late")]), "late");
+});
+
+test("a line is in the order of the log, and wakes only its next first", () => {
+  const lines = new Lines(), woken = [];
+  const join = (name, index, place) =>
+    lines.join(name, { index, place }, () => woken.push(`${index}.${place}`), 1);
+  const all = [join("a", "10", 1), join("a", "9", 5), join("a", "10", 0), join("b", "11", 0)];
+  assert.deepEqual(all.map((each) => each.isBehind()), [true, false, true, false]);
+  for (const number of [0, 1, 1]) all[number].leave();
+  assert.deepEqual(woken, ["10.0"]);
+  assert.ok(!all.some((each) => each.isBehind()));
+});
+
+test("a line with permits wakes several at its front", () => {
+  const lines = new Lines(), woken = [];
+  const [first] = [1, 2, 3, 4].map((place) =>
+    lines.join("a", { index: "1", place }, () => woken.push(place), 2));
+  first.leave();
+  assert.deepEqual(woken, [2, 3]);
 });
 
 test("the pool finds the ready node, and reuses only open connections", async () => {

@@ -1,6 +1,7 @@
 // Acquires, releases and reads leases, each within its time limit.
 import { performance } from "node:perf_hooks";
 import { Unavailable, asError, busyError } from "./errors.mjs";
+import { Lines } from "./lines.mjs";
 import { Session } from "./session.mjs";
 import { forwardAbort } from "./signals.mjs";
 import { Slots } from "./slots.mjs";
@@ -13,12 +14,16 @@ import { ANSWER_MS, after, clearTimeout, jitter, sleep } from "./timers.mjs";
 /** @typedef {import("./rpc.mjs").Params} Params */
 /** @typedef {import("./types.mjs").HoldOptions} HoldOptions */
 
+const POLLS_MAX = 8;
+const TICKET_MS_MIN = 2000, TICKET_MS_MAX = 10000; // the cluster clamps a ticket's TTL to these
+
 export class Calls {
   #rpc; #pool; #onError;
   #decidedAt = -Infinity; // when a node last granted or refused a key
   // A call occupies a connection. Each kind has slots of its own, so none queues behind another.
   #slots = { read: new Slots(16), release: new Slots(16), acquire: new Slots(32),
-    wait: new Slots(64), poll: new Slots(8) };
+    wait: new Slots(64), poll: new Slots(POLLS_MAX) };
+  #lines = new Lines();
 
   /** @param {Rpc} rpc @param {Pool} pool @param {OnError} onError */
   constructor(rpc, pool, onError) {
@@ -30,6 +35,7 @@ export class Calls {
   /**
    * Returns the grant. The first call does not wait, so that a free key needs no waiter's slot.
    * The oldest waiters then wait at a node, and the others poll, which keeps their tickets alive.
+   * Each poll is a write, so a waiter behind an equal one polls only as often as a wait is renewed.
    * @param {Session} session @param {HoldOptions & { ttlMs: number, waitMs: number }} options
    */
   async acquire(session, { meta, permits, ttlMs, waitMs, signal }) {
@@ -58,7 +64,10 @@ export class Calls {
       ms: until - performance.now(),
       result: () => performance.now() - this.#decidedAt < ANSWER_MS ? refusal : undefined,
     });
-    let slot, reply;
+    const nameOf = (/** @type {Reply} */ refusal) =>
+      JSON.stringify([refusal.outcomes[0]?.blocked?.key ?? session.label, permits]);
+    const ticketMs = Math.min(Math.max(ttlMs, TICKET_MS_MIN), TICKET_MS_MAX);
+    let slot, line, reply;
     try {
       reply = await limit.run(() => ask(1));
       while (reply.status !== 200) {
@@ -67,8 +76,15 @@ export class Calls {
         // A key that is being torn down is refused at once.
         if (slot?.isGranted && performance.now() - reply.sent < 100) await sleep(100);
         slot ??= wait.request();
-        await slot.wait(limit.signal, jitter(Math.min(nextWaitMs(), 50 + 10 * wait.queueLength)));
+        const name = nameOf(reply);
+        line ??= this.#lines.join(name, reply, slot.wake, permits ? POLLS_MAX : 1);
+        // A waiter that has just become the first polls sooner, since most holds are short.
+        const pollMs = Math.min(nextWaitMs(), 50 + 10 * wait.queueLength, 10 + line.msAsFirst());
+        await slot.wait(limit.signal, line.isBehind() ? nextWaitMs() : jitter(pollMs));
+        const renewedAt = reply.sent + (reply.waited_ms ?? 0);
         reply = await (slot.isGranted ? ask(nextWaitMs()) : askInTurn(reply));
+        // If its ticket may have expired, or another key refuses it, it cannot know who is ahead.
+        if (performance.now() - renewedAt > ticketMs || nameOf(reply) !== name) line.leave();
       }
       return reply;
     } catch (error) {
@@ -77,6 +93,7 @@ export class Calls {
       throw isCrowded && reply ? busyError(session, reply.outcomes[0]) : error;
     } finally {
       slot?.release();
+      line?.leave();
       limit.clear();
     }
   }

@@ -40,6 +40,7 @@ export class Slots {
         }
         signal.throwIfAborted();
       },
+      wake: () => wake(), // ends a `wait` early
       release: () => {
         if (this.#queue.delete(grant)) return;
         this.#freeCount++;
