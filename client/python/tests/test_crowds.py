@@ -3,6 +3,8 @@
 import asyncio
 import subprocess
 import sys
+import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ import pytest
 from keeper_bed import LONG_MS
 from tenure import aio
 from tenure._internal.lease.releasing import Release
+from tenure._internal.rpc import slots, waiting
 
 PROGRAM = Path(__file__).with_name("crowds.py")
 
@@ -35,3 +38,59 @@ def test_a_crowd_on_one_key_costs_a_keeper_linear_work(node, space, monkeypatch)
     monkeypatch.setattr(Release, "begin", lambda release: tries.append(1) or begin(release))
     asyncio.run(main())
     assert 60 <= len(tries) <= 5 * 60
+
+
+@pytest.fixture
+def asks(monkeypatch) -> list[str]:
+    """Leaves one place at the node, and returns the owners of the calls that waiters make."""
+    owners, ask, size = [], waiting._Waiter._ask, slots._size
+    monkeypatch.setattr(slots, "_size", lambda lane: 1 if lane is slots.Lane.WAIT else size(lane))
+    monkeypatch.setattr(waiting._Waiter, "_ask", lambda waiter, request, has_slot: (
+        owners.append(request.owner) or ask(waiter, request, has_slot)))
+    return owners
+
+
+async def line_up(asks: list[str], call, owners: list[str]) -> list[asyncio.Task]:
+    tasks = []
+    for owner in owners:
+        tasks.append(asyncio.create_task(call(ttl_ms=LONG_MS, wait_ms=60_000, owner=owner)))
+        while owner not in asks:
+            await asyncio.sleep(0.001)
+    return tasks
+
+
+@pytest.mark.parametrize("verb", ["acquire", "claim"])
+def test_only_the_first_of_equal_waiters_polls_often(node, space, asks, verb):
+    """The others renew a ticket every 3.3 s, or have none. The next polls when the first leaves."""
+    async def main():
+        async with aio.Client(node.socket_path, namespace=space) as client:
+            await client.claim("box", ttl_ms=LONG_MS, owner="you")
+            owners = [f"w{number}" for number in range(20)]
+            tasks = await line_up(asks, partial(getattr(client, verb), "box"), owners)
+            began_s = time.monotonic()
+            for first in owners[1:3]:
+                while asks.count(first) < 6:
+                    await asyncio.sleep(0.01)
+                tasks[owners.index(first)].cancel()
+            renewals = (time.monotonic() - began_s) // 3 + 1 if verb == "acquire" else 0
+            most = max(map(asks.count, owners[8:]))
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            assert most <= 1 + renewals
+
+    asyncio.run(main())
+
+
+def test_a_claim_behind_others_is_granted_once_its_owner_has_the_key(node, space, asks):
+    async def main():
+        async with aio.Client(node.socket_path, namespace=space) as client:
+            await client.claim("box", ttl_ms=LONG_MS, owner="you")
+            *others, mine = await line_up(asks, partial(client.claim, "box"), ["a", "b", "me"])
+            await client.take("box", ttl_ms=LONG_MS, owner="me")
+            assert await asyncio.wait_for(mine, 30)
+            for task in others:
+                task.cancel()
+            await asyncio.wait(others)
+
+    asyncio.run(main())

@@ -15,8 +15,10 @@ import enum
 import sys
 import weakref
 from collections import OrderedDict
+from functools import partial
 
 from tenure._internal.protocol.origin import is_raised_in
+from tenure._internal.rpc.lines import Line
 from tenure._internal.rpc.runtime import Latch, Runtime
 
 if sys.platform != "win32":
@@ -75,7 +77,8 @@ class LaneSlots:
         # The references are weak so that an interrupt on the way out cannot leak a slot.
         self.in_use: set[weakref.ref[object]] = set()
         self.free = self.in_use.discard
-        self.waiting: OrderedDict[Slot, Latch] = OrderedDict()
+        self.waiting: OrderedDict[Slot, None] = OrderedDict()
+        self.lines: dict[object, weakref.ref[Line]] = {}
         self.size = 1  # as ``has_room`` has last found it
 
     def has_room(self) -> bool:
@@ -101,7 +104,7 @@ class LaneSlots:
     def admit_waiting(self) -> None:
         while self.waiting and self.has_room():
             try:
-                slot, granted = self.waiting.popitem(last=False)
+                slot, _ = self.waiting.popitem(last=False)
             except KeyError as error:  # Another thread has admitted the last one.
                 if not is_raised_in(error, _OURS):
                     raise
@@ -109,7 +112,7 @@ class LaneSlots:
             self.admit(slot)
             if slot.has_left:
                 self.in_use.discard(weakref.ref(slot))
-            granted.open()
+            slot.wake()
 
 
 Lanes = dict[Lane, LaneSlots]
@@ -131,7 +134,7 @@ class Slot:
     def __init__(self, runtime: Runtime, queue: LaneSlots) -> None:
         self._queue = queue
         self._runtime = runtime
-        self._granted: Latch | None = None
+        self._woken: Latch | None = None
         self.is_granted = False
         self.has_left = False
 
@@ -139,7 +142,8 @@ class Slot:
         if not self._queue.in_use or (not self._queue.waiting and self._queue.has_room()):
             self._queue.admit(self)
         else:
-            self._granted = self._queue.waiting[self] = self._runtime.latch()
+            self._woken = self._runtime.latch()
+            self._queue.waiting[self] = None
             self._queue.admit_waiting()
         return self
 
@@ -153,8 +157,29 @@ class Slot:
         """How many callers wait for a slot of this lane."""
         return len(self._queue.waiting)
 
+    def line(self, name: object) -> Line:
+        """This lane's line of that name, which lasts as long as a caller refers to it."""
+        lines = self._queue.lines
+        if (known := lines.get(name)) is None or (line := known()) is None:
+            line = Line()
+            lines[name] = weakref.ref(line, partial(lines.pop, name))
+        return line
+
+    def wake(self) -> None:
+        """Ends the present ``sleep``, or else the next."""
+        if self._woken is not None:
+            self._woken.open()
+
     async def wait(self, until_ns: int) -> bool:
         """Returns whether the slot was granted by that instant."""
-        if self._granted is not None:
-            await self._granted.wait(until_ns)
+        if self._woken is not None:
+            await self._woken.wait(until_ns)
         return self.is_granted
+
+    async def sleep(self, until_ns: int) -> bool:
+        """For a member of a line. Returns whether it was granted or woken by that instant."""
+        if self._woken is None or self.is_granted:
+            return True
+        if is_woken := await self._woken.wait(until_ns):
+            self._woken = self._runtime.latch()
+        return is_woken

@@ -1,0 +1,52 @@
+"""Orders the waiters that poll for the same thing, so that only the first of them polls often.
+
+The cluster grants equal calls of ``acquire`` in the order of their tickets. A reply names no
+ticket, but the refusal that drew it has a position. A ``take`` or ``claim`` has no ticket, so one
+refusal holds for all equal calls but those of the key's holder.
+
+There is no lock, as in ``slots``. A race can only make a waiter poll once more or once less.
+"""
+
+from __future__ import annotations
+
+import weakref
+from typing import TYPE_CHECKING
+
+from tenure._internal.rpc.process import now_ns
+from tenure.results import Position
+
+if TYPE_CHECKING:
+    from tenure._internal.rpc.slots import Slot
+
+
+class Line:
+    """The waiters of one lane with equal requests, each known by its place in that lane."""
+
+    def __init__(self) -> None:
+        # The references are weak so that an interrupt on the way out cannot block the line.
+        self._members: list[tuple[int, int, int, weakref.ref[Slot]]] = []
+        self.moved_ns = 0  # when the first member last left
+        self.refused_ns = 0  # when a member was last refused
+        self.holder: str | None = None  # the owner that this refusal named
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    def join(self, slot: Slot, refused_at: Position) -> None:
+        self._members.append((refused_at.index, refused_at.place, id(slot), weakref.ref(slot)))
+        self._members.sort()
+
+    def first(self) -> Slot | None:
+        return next(filter(None, (member[-1]() for member in self._members)), None)
+
+    def leave(self, slot: Slot, width: int) -> None:
+        """Wakes those behind the slot that are now among the first ``width`` members."""
+        members = [(member, known) for member in self._members.copy() if (known := member[-1]())]
+        for at, (member, known) in enumerate(members):
+            if known is slot:
+                self._members.remove(member)
+                if at == 0:
+                    self.moved_ns = now_ns()
+                for _, behind in members[at + 1:width + 1]:
+                    behind.wake()
+                return
