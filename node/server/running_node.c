@@ -13,7 +13,6 @@
 #include <unistd.h>
 
 #include "node/os/address.h"
-#include "node/server/preflight.h"
 
 #define PROC_PATH_LEN 64u
 #define PROC_LINE_LEN 512u
@@ -41,9 +40,6 @@ static bool parse_proc_address(const char *text, bool v6, struct address *out_ad
 
 enum listener_owner running_node_find_owner(const char *dir, const char *address, bool has_udp)
 {
-    if (!preflight_is_locked(dir)) {
-        return LISTENER_OWNER_OTHER;
-    }
     pid_t pid = find_pid(dir);
     if (pid == 0) {
         return LISTENER_OWNER_UNKNOWN;

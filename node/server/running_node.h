@@ -7,13 +7,13 @@
 
 enum listener_owner {
     LISTENER_OWNER_NODE,    /* the running node, which frees the address when it stops */
-    LISTENER_OWNER_OTHER,   /* another process; always so if no node runs on the directory */
-    LISTENER_OWNER_UNKNOWN, /* a node runs, but this process cannot see what it has open */
+    LISTENER_OWNER_OTHER,   /* another process */
+    LISTENER_OWNER_UNKNOWN, /* this process cannot see what the node has open */
 };
 
 /* Returns who is in the way of a listener at `address`, which is IP:PORT or the path of a unix
- * socket. Call it after the address was found in use. With `has_udp`, the port is needed for UDP
- * as well as TCP. */
+ * socket. Call it after the address was found in use and the directory locked. With `has_udp`, the
+ * port is needed for UDP as well as TCP. */
 enum listener_owner running_node_find_owner(const char *dir, const char *address, bool has_udp);
 
 #endif

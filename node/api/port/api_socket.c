@@ -294,7 +294,8 @@ static bool is_mount_point(const struct place *place)
 }
 
 /* Returns OK if the path is free, or holds a socket of this user on which no process listens. With
- * `clear`, removes such a stale socket. */
+ * `clear`, removes such a stale socket. Without it, returns STATUS_IN_USE for every socket that may
+ * have a listener, since that process may remove it before the start. */
 static enum status check_place(const char *path, const struct place *place, bool clear,
                                char *out_why)
 {
@@ -311,13 +312,15 @@ static enum status check_place(const char *path, const struct place *place, bool
         return refuse_socket_path(out_why, STATUS_INVALID, path, "exists and is not a socket");
     }
     if (about.st_uid != geteuid()) {
-        /* A check tells a socket in use apart: its process may remove it before the start. */
-        bool is_in_use = !clear && probe(path, out_why) == STATUS_IN_USE;
+        bool is_in_use = !clear && probe(path, out_why) != STATUS_OK;
         return refuse_socket_path(out_why, is_in_use ? STATUS_IN_USE : STATUS_INVALID, path,
                                   "is the socket of another user");
     }
     enum status st = probe(path, out_why);
-    if (st != STATUS_OK || !clear) {
+    if (!clear) {
+        return st == STATUS_OK ? st : STATUS_IN_USE;
+    }
+    if (st != STATUS_OK) {
         return st;
     }
     if (!same_file(file_id(place->directory, place->name),

@@ -8,8 +8,8 @@ import subprocess
 
 import pytest
 
-from harness import Cluster, Skip, check, free_port
-from node_start import SMALL, unshare, wait_answers
+from harness import Cluster, Skip, check, free_port, wait_until
+from node_start import SMALL, log_of, unshare, wait_answers
 
 NOBODY = 65534
 ANY = "127.0.0.1:0"
@@ -127,14 +127,22 @@ def case_ordinary_user():
         expect_refused(cluster, node, [
             (["--socket-group", "nobodies"], 2, ["socket_group", "no such group"]),
             (["--socket-group", "root"], 2, ["socket_group", "member"])])
-        code, text = run_with(node, CHECK, prefix=[])
-        check(code == 0 and "not_checked" not in text, f"checked by root: exit {code}: {text}")
+        if os.geteuid() == 0:
+            code, text = run_with(node, CHECK, prefix=[])
+            check(code == 0 and text.count("not_checked") == 1 and "as that user" in text,
+                  f"checked by root: exit {code}: {text}")
         for name, event in (("watermark", "data_refused"), ("credentials", "credentials_refused")):
             path = os.path.join(node.data, name)
             os.chmod(path, 0)
             code, text = run_with(node, CHECK)
             os.chmod(path, 0o600)
             check(code == 3 and event in text and name in text, f"{name}: exit {code}: {text}")
+        node.stop()
+        node.options = ["--socket-mode", "0060"]  # its own user cannot connect
+        node.start()
+        wait_until(lambda: log_of(node).count("=started ") == 3, "the third start")
+        code, text = run_with(node, CHECK)
+        check(code == 0 and "not_checked option=socket" in text, f"mode 0060: {code}: {text}")
 
 
 def case_node_out_of_sight():
@@ -145,7 +153,7 @@ def case_node_out_of_sight():
         if os.geteuid() != 0:
             raise Skip("needs root, to make a PID namespace")
         hidden = unshare("--pid", "--fork", "--mount-proc")
-        code, text = run_with(node, CHECK, prefix=hidden)
+        code, text = run_with(node, [*CHECK, "--log-level", "error"], prefix=hidden)
         warnings = [line for line in text.splitlines() if "not_checked" in line]
         check(code == 0 and len(warnings) == 2, f"exit {code}: {text}")
         check("option=listen" in warnings[0] and "option=socket" in warnings[1], warnings)
