@@ -83,8 +83,11 @@ export class Calls {
         await slot.wait(limit.signal, line.isBehind() ? nextWaitMs() : jitter(pollMs));
         const renewedAt = reply.sent + (reply.waited_ms ?? 0);
         reply = await (slot.isGranted ? ask(nextWaitMs()) : askInTurn(reply));
-        // If its ticket may have expired, or another key refuses it, it cannot know who is ahead.
-        if (performance.now() - renewedAt > ticketMs || nameOf(reply) !== name) line.leave();
+        // A waiter that may have a new ticket, or that another key refuses, cannot know who is
+        // ahead of it. A ticket ends by its TTL, and when the connection of a wait at a node fails.
+        const mayBeNew =
+          performance.now() - renewedAt > ticketMs || (slot.isGranted && session.failure);
+        if (mayBeNew || nameOf(reply) !== name) line.leave();
       }
       return reply;
     } catch (error) {
