@@ -10,7 +10,8 @@ There is no lock, as in ``slots``. A race can only make a waiter poll once more 
 from __future__ import annotations
 
 import weakref
-from typing import TYPE_CHECKING
+from itertools import islice
+from typing import TYPE_CHECKING, Iterator
 
 from tenure._internal.rpc.process import now_ns
 from tenure.results import Position
@@ -37,16 +38,17 @@ class Line:
         self._members.sort()
 
     def first(self) -> Slot | None:
-        return next(filter(None, (member[-1]() for member in self._members)), None)
+        return next(self._slots(), None)
 
     def leave(self, slot: Slot, width: int) -> None:
-        """Wakes those behind the slot that are now among the first ``width`` members."""
-        members = [(member, known) for member in self._members.copy() if (known := member[-1]())]
-        for at, (member, known) in enumerate(members):
-            if known is slot:
-                self._members.remove(member)
-                if at == 0:
-                    self.moved_ns = now_ns()
-                for _, behind in members[at + 1:width + 1]:
-                    behind.wake()
-                return
+        """Wakes the first ``width`` members. It looks for them after the removal, so that of two
+        threads that leave at once, one finds the new first."""
+        if self.first() is slot:
+            self.moved_ns = now_ns()
+        for member in [member for member in self._members.copy() if member[-1]() is slot]:
+            self._members.remove(member)
+        for front in islice(self._slots(), width):
+            front.wake()
+
+    def _slots(self) -> Iterator[Slot]:
+        return filter(None, (member[-1]() for member in self._members.copy()))
