@@ -94,3 +94,20 @@ def test_a_claim_behind_others_is_granted_once_its_owner_has_the_key(node, space
             await asyncio.wait(others)
 
     asyncio.run(main())
+
+
+def test_a_waiter_that_gets_a_slot_leaves_its_line(node, space, asks):
+    """Its ticket may end with its connection, so it cannot stand in for those behind it."""
+    async def main():
+        async with aio.Client(node.socket_path, namespace=space) as client:
+            await client.claim("box", ttl_ms=LONG_MS, owner="you")
+            tasks = await line_up(asks, partial(client.acquire, "box"), ["a", "b", "c", "d"])
+            tasks[0].cancel()  # b gets its slot
+            while asks.count("c") < 8 and asks.count("d") < 4:
+                await asyncio.sleep(0.01)
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            assert asks.count("c") >= 8
+
+    asyncio.run(main())

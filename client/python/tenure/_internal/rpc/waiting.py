@@ -116,7 +116,7 @@ class _Place:
                                          asked.destroy, asked.grace_ms, item.if_token))
             self._line.join(self.slot, refusal.position)
         elif key != self._refused_by or may_have_expired:
-            self._leave_line()
+            self.leave_line()
         self._polled_ns = sent_ns
         if self._line is not None:
             self._line.refused_ns = now_ns()
@@ -141,10 +141,10 @@ class _Place:
 
     def leave(self) -> None:
         """Harmless a second time."""
-        self._leave_line()
+        self.leave_line()
         self.slot.__exit__()
 
-    def _leave_line(self) -> None:
+    def leave_line(self) -> None:
         if self._line is not None:
             self._line.leave(self.slot, _WAKES_WITH_PERMITS if self._request.permits else 1)
             self._line = None
@@ -161,6 +161,8 @@ class _Waiter(Driver):
 
     async def _perform(self) -> None:
         request, place, slot = self._call.request, self._place, self._place.slot
+        if slot.is_granted:
+            place.leave_line()
         if slot.is_granted or not request.wait_ms:
             return await self._ask(request, slot.is_granted)
         end_ns = now_ns() + request.wait_ms * NS_PER_MS
@@ -174,6 +176,8 @@ class _Waiter(Driver):
                         return
                     place.note(self._call.result[0], sent_ns)
             await self._pause(min(now_ns() + place.pause_ns(), end_ns))
+        if slot.is_granted:
+            place.leave_line()  # A wait at the node loses its ticket if the connection fails.
         rest_ms = max((end_ns - now_ns()) // NS_PER_MS, 0)
         await self._ask(request.with_wait(rest_ms, is_last=True), slot.is_granted)
 
