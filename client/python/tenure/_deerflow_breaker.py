@@ -90,7 +90,7 @@ class Breaker:
         self._missed.discard(key)
 
     def reset(self) -> None:
-        """Ends the probe, which renews nothing. The next call is made as usual."""
+        """Ends the probe, which begins no further renewal. The next call is made as usual."""
         self._missed, self._reset_ns = set(), now_ns()
         self._open_until_ns = self._silence_ns = 0
 
