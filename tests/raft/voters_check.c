@@ -86,6 +86,13 @@ static struct created last_configuration(struct voters_check *check, const struc
     return (struct created){0};
 }
 
+void voters_check_note(struct voters_check *check, const struct replica *replica)
+{
+    if (replica_running(replica) && replica->raft.state == RAFT_LEADER) {
+        note_creation(check, replica);
+    }
+}
+
 const char *voters_check_node(struct voters_check *check, const struct replica *replica,
                               const struct fake_disk *disk)
 {

@@ -16,6 +16,10 @@ struct voters_check;
 struct voters_check *voters_check_create(void);
 void voters_check_destroy(struct voters_check *check);
 
+/* Records the configuration that this node has just created, if any. voters_check_node() does that
+ * too, but must know a leader's configuration before it checks a follower that has received it. */
+void voters_check_note(struct voters_check *check, const struct replica *replica);
+
 /* Returns NULL if all is well, or a sentence that is valid until the next call. */
 const char *voters_check_node(struct voters_check *check, const struct replica *replica,
                               const struct fake_disk *disk);
