@@ -11,13 +11,16 @@ from __future__ import annotations
 
 import weakref
 from itertools import islice
-from typing import TYPE_CHECKING, Iterator
+from typing import Iterator, Protocol
 
 from tenure._internal.rpc.process import now_ns
 from tenure.results import Position
 
-if TYPE_CHECKING:
-    from tenure._internal.rpc.slots import Slot
+
+class Sleeper(Protocol):
+    """What a line needs of a waiter's slot."""
+
+    def wake(self) -> None: ...
 
 
 class Line:
@@ -25,7 +28,7 @@ class Line:
 
     def __init__(self) -> None:
         # The references are weak so that an interrupt on the way out cannot block the line.
-        self._members: list[tuple[int, int, int, weakref.ref[Slot]]] = []
+        self._members: list[tuple[int, int, int, weakref.ref[Sleeper]]] = []
         self.moved_ns = 0  # when the first member last left
         self.refused_ns = 0  # when a member was last refused
         self.holder: str | None = None  # the owner that this refusal named
@@ -33,14 +36,14 @@ class Line:
     def __len__(self) -> int:
         return len(self._members)
 
-    def join(self, slot: Slot, refused_at: Position) -> None:
+    def join(self, slot: Sleeper, refused_at: Position) -> None:
         self._members.append((refused_at.index, refused_at.place, id(slot), weakref.ref(slot)))
         self._members.sort()
 
-    def first(self) -> Slot | None:
+    def first(self) -> Sleeper | None:
         return next(self._slots(), None)
 
-    def leave(self, slot: Slot, width: int) -> None:
+    def leave(self, slot: Sleeper, width: int) -> None:
         """Wakes the first ``width`` members. It looks for them after the removal, so that of two
         threads that leave at once, one finds the new first."""
         if self.first() is slot:
@@ -50,5 +53,5 @@ class Line:
         for front in islice(self._slots(), width):
             front.wake()
 
-    def _slots(self) -> Iterator[Slot]:
+    def _slots(self) -> Iterator[Sleeper]:
         return filter(None, (member[-1]() for member in self._members.copy()))
