@@ -33,6 +33,7 @@ struct overlaps {
 static pid_t find_pid(const char *dir);
 static bool has_open(pid_t pid, const struct stat *file);
 static enum listener_owner find_socket_owner(pid_t pid, const char *path);
+static bool is_of_other_user(pid_t pid, const char *path);
 static enum listener_owner find_port_owner(pid_t pid, const struct address *wanted, bool has_udp);
 static bool scan_table(pid_t pid, const char *protocol, bool v6, const struct address *wanted,
                        struct overlaps *overlaps);
@@ -103,9 +104,19 @@ static enum listener_owner find_socket_owner(pid_t pid, const char *path)
                     getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0;
     (void)close(fd);
     if (!is_known) {
-        return LISTENER_OWNER_UNKNOWN;
+        return is_of_other_user(pid, path) ? LISTENER_OWNER_OTHER : LISTENER_OWNER_UNKNOWN;
     }
     return peer.pid == pid ? LISTENER_OWNER_NODE : LISTENER_OWNER_OTHER;
+}
+
+static bool is_of_other_user(pid_t pid, const char *path)
+{
+    char process_path[PROC_PATH_LEN];
+    (void)snprintf(process_path, sizeof process_path, "/proc/%d", (int)pid);
+    struct stat process;
+    struct stat file;
+    return stat(process_path, &process) == 0 && lstat(path, &file) == 0 &&
+           file.st_uid != process.st_uid;
 }
 
 /* A wildcard address may overlap sockets of both the node and another process, so it is not enough

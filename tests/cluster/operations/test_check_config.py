@@ -131,6 +131,12 @@ def case_ordinary_user():
             code, text = run_with(node, CHECK, prefix=[])
             check(code == 0 and text.count("not_checked") == 1 and "as that user" in text,
                   f"checked by root: exit {code}: {text}")
+            with contextlib.ExitStack() as stack:
+                path = os.path.join(node.folder, "root.sock")
+                occupy(stack, path)
+                os.chmod(path, 0o600)
+                code, text = run_with(node, ["--socket", path, *CHECK])
+            check(code == 2 and "another user" in text, f"root's socket: exit {code}: {text}")
         for name, event in (("watermark", "data_refused"), ("credentials", "credentials_refused")):
             path = os.path.join(node.data, name)
             os.chmod(path, 0)
