@@ -1,9 +1,11 @@
 /* A session is an SSL between two memory BIOs. OpenSSL queues errors per thread, and the
  * application may use it too, so every call here leaves that queue empty.
  *
- * A program that has started OpenSSL itself has it cleaned up at exit, while our threads still run.
- * The cleanup waits for those that are inside OpenSSL. After it no handshake makes another step,
- * but an established session goes on, since it needs none of OpenSSL's global state. */
+ * OpenSSL may clean itself up at exit, while our threads still run. OpenSSL 3 does so in an atexit
+ * handler, if the program has started it. OpenSSL 4 does so in its destructor, if the program has
+ * called OPENSSL_cleanup(). The cleanup waits for our threads that are inside OpenSSL. After it no
+ * handshake makes another step, but an established session goes on, since it needs none of
+ * OpenSSL's global state. */
 #include "client/net/client_tls.h"
 
 #include <dlfcn.h>
@@ -44,10 +46,17 @@ static bool enter_openssl(void);
 static void prepare(void);
 static bool begin_use(void);
 static void end_use(void);
+#if OPENSSL_VERSION_MAJOR < 4
 static void on_cleanup(void);
+#else
+/* OpenSSL 4 calls no handler. This destructor runs before those of the shared libraries that we
+ * use. Its priority puts it after the program's own, which may still want to connect. */
+__attribute__((destructor(101))) static void on_cleanup(void);
+#endif
 static void on_fork(void);
 static void on_thread_end(void *unused);
 static void leave_openssl(void);
+static void abandon(void *object);
 static bool add_trusted(SSL_CTX *context, struct slice trusted);
 static bool expect_name(SSL *ssl, const char *name);
 static int read_plain(SSL *ssl, struct buf *out_plain);
@@ -88,7 +97,11 @@ struct client_tls *client_tls_create(struct slice trusted)
 void client_tls_destroy(struct client_tls *tls)
 {
     if (tls != NULL) {
-        SSL_CTX_free(enter_openssl() ? tls->context : NULL);
+        if (enter_openssl()) {
+            SSL_CTX_free(tls->context);
+        } else {
+            abandon(tls->context);
+        }
         leave_openssl();
         free(tls);
     }
@@ -117,7 +130,11 @@ struct client_tls_session *client_tls_connect(struct client_tls *tls, const char
 void client_tls_session_destroy(struct client_tls_session *session)
 {
     if (session != NULL) {
-        SSL_free(enter_openssl() ? session->ssl : NULL);
+        if (enter_openssl()) {
+            SSL_free(session->ssl);
+        } else {
+            abandon(session->ssl);
+        }
         leave_openssl();
         free(session);
     }
@@ -178,8 +195,8 @@ static bool enter_openssl(void)
     return begin_use() && OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1;
 }
 
-/* Registers the handlers. OpenSSL cannot forget on_cleanup(), so from now on dlclose() must not
- * unload the library that has this code. */
+/* Registers the handlers. OpenSSL and ending threads will call them, so from now on dlclose() must
+ * not unload the library that has this code. */
 static void prepare(void)
 {
     Dl_info library;
@@ -190,10 +207,12 @@ static void prepare(void)
     /* The destructor of the older key runs first, so this one is created before OpenSSL's. */
     CHECK(pthread_key_create(&thread_key, on_thread_end) == 0);
     CHECK(pthread_atfork(NULL, NULL, on_fork) == 0);
+#if OPENSSL_VERSION_MAJOR < 4
     /* The newest handler runs first, so this one is registered after those of OpenSSL's start. */
     if (OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1) {
         CHECK(OPENSSL_atexit(on_cleanup) == 1);
     }
+#endif
 }
 
 /* Holds up OpenSSL's cleanup until end_use(). Returns false if that has begun already. */
@@ -208,7 +227,7 @@ static void end_use(void)
     atomic_fetch_sub(&user_count, 1);
 }
 
-/* OpenSSL calls this before it frees anything. */
+/* Runs before OpenSSL frees anything. */
 static void on_cleanup(void)
 {
     atomic_store(&is_cleaned_up, true);
@@ -242,6 +261,17 @@ static void leave_openssl(void)
     fork_lock_release(FORK_LOCK_OPENSSL);
 }
 
+/* Nothing can be freed after OpenSSL's cleanup. This keeps the object reachable, or a program's
+ * leak checker would report it. The caller holds FORK_LOCK_OPENSSL. */
+static void abandon(void *object)
+{
+    static void *volatile list;
+    void **entry = xmalloc(2 * sizeof *entry);
+    entry[0] = object;
+    entry[1] = list;
+    list = entry;
+}
+
 static bool add_trusted(SSL_CTX *context, struct slice trusted)
 {
     if (trusted.base == NULL) {
@@ -272,7 +302,8 @@ static bool expect_name(SSL *ssl, const char *name)
     }
     /* OpenSSL checks nothing for an empty name, and accepts any subdomain after a leading dot. */
     SSL_set_hostflags(ssl, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
-    return host[0] != '\0' && host[0] != '.' && SSL_set1_host(ssl, host) == 1 &&
+    return host[0] != '\0' && host[0] != '.' &&
+           X509_VERIFY_PARAM_set1_host(SSL_get0_param(ssl), host, 0) == 1 &&
            SSL_set_tlsext_host_name(ssl, host) == 1;
 }
 

@@ -47,7 +47,6 @@ static bool is_readable(const char *path, char *out_why);
 static bool refuse_file(const char *path, const char *why, char *out_why);
 static int on_passphrase(char *out, int len, int writes, void *ctx);
 static uint64_t stamp_files(const struct server_tls *tls);
-static void clear_errors(void);
 static int read_plain(SSL *ssl, struct buf *out_plain);
 static void take_ciphertext(SSL *ssl, struct buf *out);
 
@@ -154,7 +153,7 @@ bool server_tls_receive(struct server_tls_session *session, struct slice bytes,
                         struct buf *out_plain, struct buf *out, const char **out_why)
 {
     int error = SSL_ERROR_WANT_READ;
-    clear_errors();
+    certificate_clear_errors();
     for (size_t at = 0; at < bytes.len && error == SSL_ERROR_WANT_READ; at += PIECE_LEN) {
         int len = (int)min_u64(bytes.len - at, PIECE_LEN);
         CHECK(BIO_write(SSL_get_rbio(session->ssl), bytes.base + at, len) == len);
@@ -162,7 +161,7 @@ bool server_tls_receive(struct server_tls_session *session, struct slice bytes,
         take_ciphertext(session->ssl, out);
     }
     if (error == SSL_ERROR_WANT_READ) {
-        clear_errors();
+        certificate_clear_errors();
         return true;
     }
     const char *reason = ERR_reason_error_string(ERR_peek_last_error());
@@ -175,7 +174,7 @@ bool server_tls_send(struct server_tls_session *session, struct slice plain, boo
                      struct buf *out)
 {
     bool fine = true;
-    clear_errors();
+    certificate_clear_errors();
     for (size_t at = 0; at < plain.len && fine; at += PIECE_LEN) {
         fine =
             SSL_write(session->ssl, plain.base + at, (int)min_u64(plain.len - at, PIECE_LEN)) > 0;
@@ -185,7 +184,7 @@ bool server_tls_send(struct server_tls_session *session, struct slice plain, boo
         (void)SSL_shutdown(session->ssl);
         take_ciphertext(session->ssl, out);
     }
-    clear_errors();
+    certificate_clear_errors();
     return fine;
 }
 
@@ -321,15 +320,6 @@ static uint64_t stamp_files(const struct server_tls *tls)
         stamp = hash64(stamp, facts, sizeof facts);
     }
     return stamp;
-}
-
-/* Empties this thread's queue of errors. ERR_clear_error() wipes every slot even if the queue is
- * empty, which is too slow for each request. */
-static void clear_errors(void)
-{
-    if (ERR_peek_error() != 0) {
-        ERR_clear_error();
-    }
 }
 
 /* Appends all available plaintext to `out_plain`. Returns the SSL_ERROR_* code that ended the

@@ -14,10 +14,11 @@ from remote_callers import PATIENT_MS, TTL_MS, Client, fault, tenure
 
 
 def case_remote_atexit():
-    """A release in atexit works, or fails with an error if OpenSSL has already ended."""
+    """A release at exit works, or fails with an error if OpenSSL has already ended."""
     with Cluster(1, with_api=True) as cluster:
         url = cluster.url()
-        for arguments, answer in (((), "RELEASED"), (("openssl",), "UNAVAILABLE HINDERED")):
+        for arguments, answer in (((), "RELEASED"), (("destructor",), "RELEASED"),
+                                  (("openssl",), "UNAVAILABLE HINDERED")):
             with Client(cluster, url, arguments=arguments) as client:
                 client.expect("GRANTED", "take", "k", 600_000, PATIENT_MS)
                 cluster.nodes[0].kill()
@@ -44,6 +45,13 @@ def case_remote_exit_during_handshake(rounds: int) -> str:
                 client.send(f"keep k{number} {TTL_MS} {PATIENT_MS}\nlinger {number % 8}")
                 check(client.answer().startswith("GRANTED"), "the key was not granted")
     return f"{rounds} of {rounds} exits were clean"
+
+
+def case_remote_exit_inside_openssl() -> None:
+    """OpenSSL's cleanup waits for a thread of the library that is inside it."""
+    with Cluster(1, with_api=True) as cluster:
+        with Client(cluster, cluster.url(), arguments=["openssl"]) as client:
+            check(client.ask("interrupt") == "1", "OpenSSL has cleaned up under a thread")
 
 
 def case_remote_fork():

@@ -13,11 +13,14 @@
  *                                       OpenSSL cleans up after a thread
  *     child                             the milliseconds that a child needs for exit(). It is
  *                                       forked while a thread decrypts a reply
- *     exit KEY                          exits; an atexit handler releases KEY, and answers
+ *     exit KEY                          exits; an exit handler releases KEY, and answers
+ *     interrupt                         exits while a thread decrypts a reply; that handler answers
+ *                                       1 if the thread has got on meanwhile, and 0 if not
  *     linger MS                         exits after MS with its keeper running; that handler sleeps
  *
- * An error is answered with its name, status and message. Usage: remote_client URL [openssl]
- * With `openssl` the program starts OpenSSL itself, which then cleans up before that handler. */
+ * An error is answered with its name, status and message. Usage: remote_client URL [WAY]
+ * The exit handler is registered with atexit(), or is a destructor if WAY is `destructor`. If WAY
+ * is `openssl`, the program has OpenSSL clean up at exit, and the handler runs after that. */
 #include <inttypes.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -50,13 +53,16 @@ struct program {
     uint64_t count;
 };
 
-static struct program *exiting; /* for the atexit handler */
+static struct program *exiting; /* for the exit handler */
 static const char *exiting_key;
 static bool is_lingering;
+static bool has_destructor;
 static _Thread_local bool is_ending; /* this thread's next free in OpenSSL is slow */
 static atomic_bool is_freeing;
 static _Thread_local bool is_slow; /* this thread pauses when it next decrypts */
 static atomic_bool is_decrypting;
+static atomic_bool has_decrypted;
+static bool is_interrupting;
 
 static void on_event(void *ctx, const struct tenure_event *event)
 {
@@ -115,6 +121,7 @@ void ERR_clear_error(void)
         is_slow = false;
         is_decrypting = true;
         (void)poll(NULL, 0, 500);
+        has_decrypted = true;
     }
 }
 
@@ -125,13 +132,20 @@ static void *take_slowly(void *ctx)
     return NULL;
 }
 
-static void time_child(struct program *program)
+/* Returns a thread that has just paused inside OpenSSL. */
+static pthread_t start_decrypting(struct program *program)
 {
     pthread_t thread;
     CHECK(pthread_create(&thread, NULL, take_slowly, program) == 0);
     while (!is_decrypting) {
         (void)poll(NULL, 0, 1);
     }
+    return thread;
+}
+
+static void time_child(struct program *program)
+{
+    pthread_t thread = start_decrypting(program);
     uint64_t began_ns = tenure_now_ns();
     pid_t child = fork();
     if (child == 0) {
@@ -213,6 +227,9 @@ static void run_call(struct program *program, const char *verb, const struct ten
 
 static void release_at_exit(void)
 {
+    if (is_interrupting) {
+        (void)printf("%d\n", (int)has_decrypted);
+    }
     if (is_lingering) {
         (void)poll(NULL, 0, LINGER_MS);
     }
@@ -222,6 +239,30 @@ static void release_at_exit(void)
                  &(struct tenure_call){.deadline_ms = 30000, .items = &item, .item_count = 1});
         tenure_client_destroy(exiting->client);
     }
+}
+
+__attribute__((destructor)) static void release_in_destructor(void)
+{
+    if (has_destructor) {
+        release_at_exit();
+    }
+}
+
+static ssize_t release_in_flush(void *ctx, const char *bytes, size_t len)
+{
+    (void)ctx;
+    (void)bytes;
+    release_at_exit();
+    return (ssize_t)len;
+}
+
+/* OpenSSL 3 cleans up in an atexit handler, and OpenSSL 4 in its destructor if it was asked to.
+ * exit() flushes the streams after both, so a stream's write function is the handler. */
+static void release_after_cleanup(void)
+{
+    FILE *last = fopencookie(NULL, "w", (cookie_io_functions_t){.write = release_in_flush});
+    CHECK(last != NULL && fputc('.', last) == '.' && OPENSSL_init_ssl(0, NULL) == 1);
+    CHECK(OPENSSL_VERSION_MAJOR < 4 || atexit(OPENSSL_cleanup) == 0);
 }
 
 static uint64_t next_number(char **rest)
@@ -254,6 +295,10 @@ static void obey(struct program *program, char *line)
         exiting = program;
         exiting_key = item.key;
         exit(0);
+    } else if (strcmp(verb, "interrupt") == 0) {
+        is_interrupting = true;
+        CHECK(pthread_detach(start_decrypting(program)) == 0);
+        exit(0);
     } else if (strcmp(verb, "linger") == 0) {
         is_lingering = true;
         (void)poll(NULL, 0, (int)strtol(item.key, NULL, 10));
@@ -277,9 +322,14 @@ static void obey(struct program *program, char *line)
 int main(int argc, char **argv)
 {
     struct program program = {0};
-    CHECK(argc >= 2 && atexit(release_at_exit) == 0);
-    CHECK(CRYPTO_set_mem_functions(NULL, NULL, free_slowly) == 1);
-    CHECK(argc == 2 || OPENSSL_init_ssl(0, NULL) == 1);
+    CHECK(argc >= 2 && CRYPTO_set_mem_functions(NULL, NULL, free_slowly) == 1);
+    if (argc == 2) {
+        CHECK(atexit(release_at_exit) == 0);
+    } else if (strcmp(argv[2], "destructor") == 0) {
+        has_destructor = true;
+    } else {
+        release_after_cleanup();
+    }
     const struct tenure_options options = {.socket = argv[1]};
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     CHECK(tenure_client_create(&options, &program.client, NULL) == TENURE_ERROR_NONE);

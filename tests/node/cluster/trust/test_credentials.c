@@ -102,6 +102,21 @@ UNIT(test_credentials__no_cluster_is_founded_on_a_costly_key)
     }
 }
 
+/* The leader derives a joining node's id from its request, and the node from its private key. */
+UNIT(test_credentials__a_key_and_its_request_give_the_same_id)
+{
+    struct credentials credentials;
+    struct buf request;
+    uint64_t node_id = 0;
+    credentials_init(&credentials);
+    buf_init(&request, CERTIFICATE_TEXT_LEN_MAX);
+    credentials_request(&credentials, &request);
+    assert_int_equal(certificate_node_id(buf_slice(&request), &node_id), STATUS_OK);
+    assert_int_equal(credentials_node_id(&credentials), node_id);
+    buf_deinit(&request);
+    credentials_deinit(&credentials);
+}
+
 /* An id belongs to a key: whoever has no other key is nobody else. */
 UNIT(test_credentials__a_node_keeps_its_key_and_its_id)
 {

@@ -166,6 +166,36 @@ UNIT(test_tls_session__long_messages_arrive)
     bench_deinit(&bench);
 }
 
+/* No further bytes may come for a long time, so a complete record must never stay unread. */
+UNIT(test_tls_session__each_record_is_heard_with_its_last_byte)
+{
+    enum { RECORD_COUNT = 3, TEXT_LEN = 5 };
+    struct bench bench;
+    bench_init(&bench);
+    struct tls_options five = options_of(&bench.five, &bench.authority);
+    struct tls_options six = options_of(&bench.six, &bench.authority);
+    meet(&bench, &five, &six);
+    struct end *from = &bench.listener;
+    struct end *to = &bench.dialler;
+    for (size_t piece_len = 1; piece_len <= 100; piece_len++) {
+        for (int i = 0; i < RECORD_COUNT; i++) {
+            say(from, "hello", TEXT_LEN);
+        }
+        size_t record_len = from->out.len / RECORD_COUNT;
+        for (size_t at = 0; at < from->out.len; at += piece_len) {
+            size_t len = from->out.len - at < piece_len ? from->out.len - at : piece_len;
+            assert_int_equal(tls_session_receive(to->session, slice_from(from->out.base + at, len),
+                                                 &to->heard, &to->out),
+                             STATUS_OK);
+            assert_int_equal(to->heard.len, (at + len) / record_len * TEXT_LEN);
+        }
+        buf_clear(&from->out);
+        buf_clear(&to->heard);
+    }
+    part(&bench);
+    bench_deinit(&bench);
+}
+
 /* Both ends stop, and each can say why. */
 static void expect_refusal(struct bench *bench, const struct tls_options *dialler,
                            const struct tls_options *listener, const char *dialler_says,

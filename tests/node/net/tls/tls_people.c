@@ -103,10 +103,11 @@ static void finish(struct papers *papers, X509 *certificate, const struct papers
 static void sign_again(struct papers *papers, const char *title, const struct papers *signer)
 {
     X509 *certificate = parse(papers);
-    X509_NAME *name = X509_get_subject_name(certificate);
-    X509_NAME_ENTRY_free(X509_NAME_delete_entry(name, 0));
+    X509_NAME *name = X509_NAME_new();
     CHECK(X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (const uint8_t *)title, -1, -1, 0) ==
           1);
+    CHECK(X509_set_subject_name(certificate, name) == 1);
+    X509_NAME_free(name);
     set_extension(certificate, NID_basic_constraints, "critical,CA:TRUE");
     X509 *above = papers == signer ? certificate : parse(signer);
     CHECK(X509_set_issuer_name(certificate, X509_get_subject_name(above)) == 1);
