@@ -1,14 +1,15 @@
 # The image of a node: the three static programs, bash, and BusyBox for `sh` and the usual
 # utilities. scripts/release makes its files, and has the same image without Docker.
 #
-#   docker build -t tenure .                        with the libraries of Debian 12
-#   docker build -t tenure --build-arg BASE=debian:trixie-slim .
+#   docker build -t tenure .
+#
+# The libraries are Debian 13's. BASE is an image of Debian 12 or 13, and gives only the compiler.
 #
 # Runs as user and group 1000, or as any user in group 0, with a read-only root and without any
 # capability; /var/lib/tenure is the data, /run/tenure the socket, and /run/tenure-join a place for
 # a join token or a bootstrap secret. docker-compose.yml shows three of them, and
 # deploy/image/tenure-dev starts one for development.
-ARG BASE=debian:bookworm-slim
+ARG BASE=debian:trixie-slim
 
 FROM ${BASE} AS build
 COPY scripts/setup /src/scripts/setup

@@ -2,9 +2,10 @@
 """Builds a release into build/dist: for amd64 and arm64 a tar file, an image and a wheel of static
 programs; the Debian packages; the Python and Node.js clients; the Helm chart; and SHA256SUMS.
 
-It runs on Debian 12 or 13, installs what it needs with scripts/setup, and needs no Docker. The
-libraries are Debian's, from build/sysroot: delete that directory to get their newest versions. The
-same commit and the same Debian packages give the same tar files, images and wheels of programs.
+It runs on Debian 12 or 13, installs what it needs with scripts/setup, and needs no Docker. On both,
+the static programs get Debian 13's libraries, from build/sysroot: delete that directory to get
+their newest versions. The same commit, compiler and Debian packages give the same tar files, images
+and wheels of programs.
 """
 import argparse
 import base64
@@ -132,8 +133,7 @@ def collect_licenses(*sysroots: pathlib.Path) -> Tree:
     shipped = set()
     for sysroot in sysroots:
         sources = dict(line.split() for line in (sysroot / "packages").read_text().splitlines())
-        for wanted in (sysroot / "wanted").read_text().split():
-            name = wanted.partition("/")[0]
+        for name in (sysroot / "wanted").read_text().split():
             files[f"{name}.copyright"] = sysroot / "usr/share/doc" / name / "copyright"
             shipped.add(f"{sources[name]}\n")
     return {"SOURCES": Entry("".join(sorted(shipped)).encode()),
@@ -193,9 +193,12 @@ def collect_utilities(arch: str, packages: pathlib.Path) -> Tree:
         missing += re.findall(r"program interpreter: /(.*)]", headers)
         missing += [f"lib/{MACHINES[arch]}-linux-gnu/{library}"
                     for library in re.findall(r"Shared library: \[(?!ld-)(.*)]", headers)]
-    # BusyBox has the same commands on each architecture, and only this machine's runs here.
-    native = sysroot_of(output_of("dpkg", "--print-architecture"))
-    commands = output_of(f"{native}-image/bin/busybox", "--list").split()
+    # BusyBox has the same commands on each architecture, and only this machine's runs here. It
+    # gets its own loader, because the machine's C library may be too old for it.
+    native = pathlib.Path(f"{sysroot_of(output_of('dpkg', '--print-architecture'))}-image")
+    [loader] = native.glob("usr/lib/*-linux-gnu/ld-linux*")
+    commands = output_of(loader, "--library-path", loader.parent, native / "usr/bin/busybox",
+                         "--list").split()
     return {f"usr/bin/{name}": Entry("busybox", 0o777) for name in commands} | tree
 
 

@@ -46,6 +46,8 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
+      - uses: mamba-org/setup-micromamba@v2 # for OpenSSL 4 and the other Pythons
+        with: {init-shell: none}
       - name: Run all tests
         run: |
           dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
@@ -69,11 +71,30 @@ jobs:
       - uses: actions/checkout@v4
       - run: scripts/setup --all && tests/python/matrix --tags next
 
+  # The newest gcc, clang and C libraries, with warnings as errors. A failure holds up no release.
+  next-c:
+    if: contains('schedule workflow_dispatch', github.event_name)
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container: {image: "debian:testing", options: --init --privileged}
+    env: {TENURE_WERROR: "1"}
+    steps:
+      - name: Install git
+        run: |
+          apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - run: scripts/check
+      - run: cmake --preset clang && cmake --build --preset clang
+      - run: cmake --preset release -DTENURE_TESTS=OFF && cmake --build --preset release
+
   release:
     if: github.ref_type == 'tag'
     needs: [ci, all]
     runs-on: ubuntu-latest
     timeout-minutes: 60
+    # For the Debian packages. The static programs get Debian 13's libraries on any builder.
     container: debian:bookworm
     steps:
       - name: Install git

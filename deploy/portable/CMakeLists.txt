@@ -10,8 +10,6 @@ if(TENURE_PORTABLE)
     target_link_libraries(Tenure::portable INTERFACE $<TARGET_OBJECTS:portable> -static-pie)
     target_link_options(Tenure::portable INTERFACE -Wl,--gc-sections,--wrap=dlopen
         -Wl,--wrap=X509_get_default_cert_file,--wrap=X509_get_default_cert_area)
-    if("zstd" IN_LIST OPENSSL_STATIC_LIBRARIES) # Debian 13
-        set_property(TARGET PkgConfig::OPENSSL APPEND
-            PROPERTY INTERFACE_LINK_LIBRARIES -l:libz.a -l:libzstd.a)
-    endif()
+    set_property(TARGET PkgConfig::OPENSSL APPEND
+        PROPERTY INTERFACE_LINK_LIBRARIES -l:libz.a -l:libzstd.a)
 endif()

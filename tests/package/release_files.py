@@ -46,10 +46,10 @@ def load_image(release: Release) -> None:
     run("docker", "load", "-i", release.file("*-image-*"))
 
 
-def require_debian() -> str:
+def require_debian(suite: str = "bookworm") -> str:
     """Returns the name of a bare image of Debian."""
     require_engine()
-    image = "debian:bookworm-slim"
+    image = f"debian:{suite}-slim"
     if subprocess.run([ROOT / "tests/container/base", image], check=False).returncode != 0:
         raise Skip(f"there is no image {image}, and none could be made")
     return image
@@ -68,8 +68,14 @@ def container(*arguments: str | pathlib.Path) -> Iterator[str]:
         run("docker", "rm", "-f", "-v", name)
 
 
-def unpack_packages(arch: str, target: pathlib.Path, *packages: str, apt_config: str = "") -> None:
-    """Debian's packages with their dependencies, as scripts/setup unpacks a sysroot."""
-    settings = [f"APT_CONFIG={apt_config}"] if apt_config else []
-    run("env", *settings, "bash", "-c", '. "$1" && unpack_packages "${@:2}"', "bash",
-        ROOT / "scripts/setup", arch, target, *packages)
+def unpack_packages(arch: str, target: pathlib.Path, *packages: str,
+                    sources: pathlib.Path = ROOT / "build/sysroot/sources") -> None:
+    """Debian's packages with their dependencies, by default from the suite of the release."""
+    run("bash", "-c", '. "$1" && unpack_packages "${@:2}"', "bash", ROOT / "scripts/setup", arch,
+        target, sources, *packages)
+
+
+def unpacked_command(root: pathlib.Path, name: str) -> list[pathlib.Path | str]:
+    """Runs a program of unpacked packages with their C library, which may be newer than ours."""
+    [loader] = root.glob("usr/lib/*-linux-gnu/ld-linux*")
+    return [loader, "--library-path", loader.parent, root / "usr/bin" / name]

@@ -18,7 +18,7 @@ import pytest
 from harness import Cluster, Node, Skip, check, wait_until
 from node_reports import metric
 from release_files import (MACHINES, PROGRAMS, Release, build_release, container, load_image,
-                           require_debian, require_engine, unpack_packages)
+                           require_debian, require_engine, unpack_packages, unpacked_command)
 from test_debian import APT, Machine, boot, run
 from test_installed_manual import check_manual
 from test_unit import ROOT
@@ -75,6 +75,9 @@ def case_release_files(native: Release, foreign: Release) -> str:
                      "share/tenure/tenured.conf", "share/doc/tenure/licenses/LGPL-2.1",
                      "share/doc/tenure/licenses/libraft-dev.copyright"):
             check((release.prefix / name).is_file(), f"no {name} for {release.arch}")
+        sources = (release.prefix / "share/doc/tenure/licenses/SOURCES").read_text()
+        check("\nopenssl=3.5." in sources and "\nglibc=2.41-" in sources,
+              f"the libraries for {release.arch} are not Debian 13's: {sources}")
         check_manual(release.prefix / "share/doc/tenure")
         unit = (release.prefix / "lib/systemd/system/tenured.service").read_text()
         check("\nExecStart=/usr/local/bin/tenured " in unit, unit)
@@ -133,12 +136,13 @@ def case_release_glibcs(native: Release, tmp_path: pathlib.Path) -> str:
     mirror = run("bash", "-c", '. "$0" && mirror', ROOT / "tests/fresh/roots.sh")
     versions = []
     for suite in ("bullseye", "sid"):
-        root, sources, config = (tmp_path / f"{suite}{end}" for end in ("", ".list", ".conf"))
-        sources.write_text("deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
-                           f"{mirror} {suite} main\n")
-        config.write_text(f'Dir::Etc {{ SourceList "{sources}"; SourceParts "/dev/null"; }};\n')
+        root, sources = tmp_path / suite, tmp_path / f"{suite}-sources"
+        sources.mkdir()
+        (sources / "debian.list").write_text(
+            "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
+            f"{mirror} {suite} main\n")
         unpack_packages(native.arch, root, "libc-bin", "libnss-myhostname", "libnss-systemd",
-                        apt_config=str(config))
+                        sources=sources)
         (root / "etc/nsswitch.conf").write_text(NSSWITCH)
         (root / "etc/group").write_text("clients:x:77:\n")
         run("chroot", root, "getent", "hosts", "only-myhostname-knows.localhost")
@@ -199,8 +203,8 @@ def case_release_kernel(native: Release, foreign: Release, tmp_path: pathlib.Pat
     run("tar", "-x", "-f", arm64.layer, "-C", root)
     (root / "init").write_text(INIT)
     (root / "init").chmod(0o755)
-    run("sh", "-c", 'cd "$0" && find . | "$1" cpio -o -H newc >../initrd', root,
-        ROOT / f"build/sysroot/{native.arch}-image/bin/busybox")
+    run("sh", "-c", 'cd "$0" && find . | "$@" cpio -o -H newc >../initrd', root,
+        *unpacked_command(ROOT / f"build/sysroot/{native.arch}-image", "busybox"))
     said = run("timeout", "900", "qemu-system-aarch64", "-machine", "virt", "-cpu", "cortex-a72",
                "-m", "512", "-nographic", "-nic", "none", "-no-reboot", "-monitor", "none",
                "-kernel", next(kernel.glob("boot/vmlinuz-*")), "-initrd", tmp_path / "initrd",
@@ -368,7 +372,7 @@ def case_release_dockerfile(native: Release, tmp_path: pathlib.Path) -> None:
                     "find /bin /usr /var /run /tmp | sort | xargs stat -c '%n %a %u:%g'")
         return {key: value for key, value in config.items() if value and key != "Image"}, files
 
-    require_debian()
+    require_debian("trixie")
     follow_advice(code_block("Static programs from Docker"), copy_source(tmp_path / "source"))
     built = describe()
     load_image(native)

@@ -8,7 +8,7 @@ from harness import Cluster, Skip, check, wait_until
 from snapshot_files import snapshots_of, write_entries
 
 EVERYTHING = ("pwritev2,io_uring,kaio,o_tmpfile,o_direct,link,fallocate,rename_flags,statx,pidfd,"
-              "close_range")
+              "close_range,after_3_17")
 KERNELS = (EVERYTHING, "rwf_dsync", "o_tmpfile", "o_direct", "rename_flags", "close_range")
 OPTIONS = ["--reserve", "1MiB", "--snapshot-entries", "16"]
 
@@ -57,6 +57,8 @@ def expect_failure(refused):
         check("a write to the log failed: Input/output error" in node.tail(1), node.tail(1))
 
 
+@pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.rounds(1, long=6)
 def case_refusing_kernel(rounds):
     """Log, snapshots, `hold`, recovery and restart work without what is refused."""

@@ -25,6 +25,9 @@ struct refusal {
     uint32_t error;
 };
 
+/* Stands for this call and all with a higher number: those that are newer than Linux 3.17. */
+#define CALLS_AFTER_3_17 SYS_bpf
+
 static const struct refusal refusals[] = {
     {"rwf_dsync", SYS_pwritev2, 5, UINT32_MAX, EOPNOTSUPP},
     {"pwritev2", SYS_pwritev2, 0, 0, ENOSYS},
@@ -39,6 +42,7 @@ static const struct refusal refusals[] = {
     {"statx", SYS_statx, 0, 0, ENOSYS},
     {"pidfd", SYS_pidfd_open, 0, 0, ENOSYS},
     {"close_range", SYS_close_range, 0, 0, ENOSYS},
+    {"after_3_17", CALLS_AFTER_3_17, 0, 0, ENOSYS},
 };
 
 /* Little-endian: the flags are in the first half of their argument. */
@@ -46,9 +50,10 @@ static int install(const struct refusal *refusal)
 {
     uint32_t flags_at = (uint32_t)offsetof(struct seccomp_data, args) + 8 * refusal->argument;
     uint8_t if_other_command = refusal->call == SYS_fcntl ? 3 : 0;
+    uint16_t comparison = refusal->call == CALLS_AFTER_3_17 ? BPF_JGE : BPF_JEQ;
     struct sock_filter steps[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, refusal->call, 0, 5),
+        BPF_JUMP(BPF_JMP | comparison | BPF_K, refusal->call, 0, 5),
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args[1])),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, F_SETFL, 0, if_other_command),
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, flags_at),
