@@ -1,10 +1,14 @@
 """What measurements share: the release build, clusters of processes, programs that print JSON."""
+import functools
 import json
 import os
+import pathlib
+import shutil
 import subprocess
 import sys
 import threading
 import time
+from collections.abc import Iterable, Sequence
 
 import release
 from api import Api
@@ -14,13 +18,15 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 READY_DEADLINE_S = 30.0
 LOAD_DEADLINE_S = 60.0
 RETENTION_MS = 600_000  # of tombstones, by default
-# All that is measured or measures; linking every test as well would take minutes.
-PROGRAMS = ("tenured", "tenure", "bench_load", "bench_keeper", "bench_queue", "bench_sync",
-            "virtual_hosts", "disk_trap", "bench_clients", "bench_threads", "bench_slow_syncs")
+# All that measures; linking every test as well would take minutes.
+TOOLS = ("bench_load", "bench_keeper", "bench_queue", "bench_sync", "virtual_hosts",
+         "bench_clients", "bench_threads", "bench_slow_syncs")
+REQUIREMENTS = pathlib.Path(ROOT, "tests/bench/requirements.txt")
 
 
-def build(targets=PROGRAMS, setup=()):
-    """The release build's folder. What a debug build costs says nothing."""
+def build(targets, setup=()):
+    """Builds those targets of the release preset, and returns its folder. What a debug build costs
+    says nothing."""
     if "TENURE_BENCH_BUILD" in os.environ:
         return os.path.abspath(os.environ["TENURE_BENCH_BUILD"])
     run_steps(["scripts/setup", *setup], ["cmake", "--preset", "release"],
@@ -28,17 +34,56 @@ def build(targets=PROGRAMS, setup=()):
     return os.path.join(ROOT, "build", "release")
 
 
-def build_release(commit):
-    """The folder of that commit's node, command line and programs that link its libraries, built
-    by its own release preset. A folder that has a node stands for itself."""
+def build_static(source: str, built: str, tools: Iterable[str]) -> str:
+    """Returns a folder beside `built`, with its tools and the programs that the source's
+    scripts/release makes for this machine."""
+    arch = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
+    run_steps([os.path.join(source, "scripts/release"), "--arch", arch])
+    folder = pathlib.Path(built).with_name("static")
+    folder.mkdir(exist_ok=True)
+    stage = pathlib.Path(source, f"build/portable-{arch}/stage")
+    # Copies, since each program looks for the others beside its own file.
+    for path in (*stage.glob("bin/*"), *stage.glob("libexec/tenure/*"),
+                 *(pathlib.Path(built, tool) for tool in tools)):
+        (folder / path.name).unlink(missing_ok=True)
+        shutil.copy(path, folder)
+    return str(folder)
+
+
+def build_programs(tools: Sequence[str], is_static: bool, setup: Sequence[str] = ()) -> str:
+    """The folder of this tree's programs and those tools. Only programs that are not static can
+    load the traps for their disks."""
+    if not is_static or "TENURE_BENCH_BUILD" in os.environ:
+        return build([*tools, "tenured", "tenure", "disk_trap"], setup)
+    return build_static(ROOT, build(tools, setup), tools)
+
+
+def build_release(commit, is_static):
+    """The same of that commit, with the tools that link its libraries. Releases before 0.5.0 had no
+    static programs. A folder that has a node stands for itself."""
     if os.path.isfile(os.path.join(commit, "tenured")):
         return os.path.abspath(commit)
     source = release.unpack(commit)
+    is_static = is_static and os.path.exists(os.path.join(source, "scripts/release.py"))
     folder = os.path.join(os.path.dirname(source), "optimised")
     linked = [f"bench_{name}" for name in ("keeper", "threads")
               if os.path.exists(os.path.join(source, f"tests/bench/{name}.c"))]
     run_steps(["cmake", "--preset", "release", "-S", source, "-B", folder],
-              ["cmake", "--build", folder, "--target", "tenured", "tenure", *linked])
+              ["cmake", "--build", folder, "--target", *linked,
+               *([] if is_static else ["tenured", "tenure"])])
+    return build_static(source, folder, linked) if is_static else folder
+
+
+@functools.cache
+def python_libraries() -> pathlib.Path:
+    """Returns a folder with the packages of requirements.txt. Debian's are years older."""
+    folder = pathlib.Path(ROOT, "build/bench/python")
+    stamp = folder / REQUIREMENTS.name
+    if not stamp.exists() or stamp.read_bytes() != REQUIREMENTS.read_bytes():
+        shutil.rmtree(folder, ignore_errors=True)
+        run_steps([sys.executable, "-m", "pip", "install", "--quiet", "--root-user-action=ignore",
+                   "--target", str(folder), "--requirement", str(REQUIREMENTS)])
+        shutil.copy(REQUIREMENTS, stamp)
     return folder
 
 
@@ -57,9 +102,9 @@ def load_command(workload, connections, seconds, addresses, *options):
 
 def python_command(folder, system, address, way, callers):
     """One second of python_load.py, which keeps its byte code in that folder."""
-    return [sys.executable, "-X", f"pycache_prefix={folder}/pycache",
-            os.path.join(ROOT, "tests/bench/python_load.py"), system, address, way, str(callers),
-            "1"]
+    return ["env", f"PYTHONPATH={python_libraries()}", sys.executable, "-X",
+            f"pycache_prefix={folder}/pycache", os.path.join(ROOT, "tests/bench/python_load.py"),
+            system, address, way, str(callers), "1"]
 
 
 def run_json(*command):

@@ -41,6 +41,9 @@ def describe(programs):
         except Skip:
             return "unknown"
 
+    def pinned(path, before):
+        return said(before + version, "cat", f"tests/bench/{path}")
+
     version = r"(\d+\.\d+\.\d+)"
     virtual = said(r"Hypervisor vendor: +(.+)", "lscpu")
     return {
@@ -58,6 +61,9 @@ def describe(programs):
         "etcd": of_peer("etcd"),
         "redis": of_peer("redis-server"),
         "python": platform.python_version(),
-        "redis_py": said(version, "dpkg-query", "-W", "python3-redis"),
-        "hiredis": said(version, "dpkg-query", "-W", "python3-hiredis"),
+        "redis_py": pinned("requirements.txt", "(?m)^redis=="),
+        "hiredis": pinned("requirements.txt", "hiredis=="),
+        "go_redis": pinned("go_load/go.mod", "go-redis/v9 v"),
+        "redsync": pinned("go_load/go.mod", "redsync/v4 v"),
+        "etcd_client": pinned("holders/go.mod", "etcd/client/v3 v"),
     }

@@ -1,7 +1,6 @@
 """Writes benchmarks.md and its plots from the published rows. The fixed text is page.txt."""
 import os
 import re
-import statistics
 import string
 import textwrap
 
@@ -53,11 +52,33 @@ class Page:
         return [[line.label, *(entry["cells"].get(column, "") for column in columns)]
                 for line, entry in self.entries(lines)]
 
-    def compared(self, lines, columns=tuple(NAMES)):
-        ratios = [factor(min(entry["leads"].values())) if entry["leads"] else ""
-                  for _, entry in self.entries(lines)]
-        return table(["", *map(NAMES.get, columns), "Ratio"], (
-            [*cells, ratio] for cells, ratio in zip(self.cells(lines, columns), ratios)))
+    def beside(self, line, *peers):
+        """The peers' cells in that line, and how many times Tenure leads the best of them."""
+        entry = self.rows.get(line.label, {"cells": {}, "leads": {}})
+        leads = [entry["leads"][peer] for peer in peers if peer in entry["leads"]]
+        return [*(entry["cells"].get(peer, "") for peer in peers),
+                factor(min(leads)) if leads else ""]
+
+    def ours(self, line):
+        return self.beside(line, TENURE)[0]
+
+    def compared(self, lines):
+        """A table that has the replicated systems first, and then one Redis."""
+        return table(["", NAMES[TENURE], NAMES[ETCD], NAMES[REPLICATED], "Ratio", NAMES[REDIS],
+                      "Ratio"], ([line.label, self.ours(line), *self.beside(line, ETCD, REPLICATED),
+                                  *self.beside(line, REDIS)] for line in lines))
+
+    def one_voter(self):
+        return table(["", "One voter", NAMES[REDIS], "Ratio"], (
+            [line.label, self.ours(line), *self.beside(line, REDIS)]
+            for line in rows.ALONE_BESIDE_REDIS))
+
+    def libraries(self):
+        return table(["", "One voter", NAMES[REDIS], "Ratio", "Three voters", NAMES[REPLICATED],
+                      "Ratio", "Three voters over one Redis"], (
+            [three.label, self.ours(one), *self.beside(one, REDIS), self.ours(three),
+             *self.beside(three, REPLICATED), self.beside(three, REDIS)[1]]
+            for one, three in rows.LIBRARIES))
 
     def headline(self):
         port, socket = (self.rows.get(line.label) for line in (rows.REMOTE, rows.SYNCED))
@@ -71,15 +92,13 @@ class Page:
 
     def losses(self):
         """The causes for the rows in which a peer is ahead."""
-        groups = {line.group for line, entry in self.entries([*rows.MAIN, rows.SET, *rows.FURTHER])
+        groups = {line.group for line, entry in self.entries(rows.COMPARED)
                   if min(entry["leads"].values(), default=1) < 0.995}
         return "\n".join(f"- {cause}" for group, cause in CAUSES.items() if group in groups)
 
     def outlasted(self):
         def cell(name, system):
-            lengths_ms = self.outlast[name][system]
-            is_last_step = statistics.median(lengths_ms) == LADDERS[name].steps_ms[-1]
-            return "at least " * is_last_step + spread(lengths_ms)
+            return spread(self.outlast[name][system])
 
         if not self.outlast:
             return "No figures are published yet."
@@ -109,8 +128,8 @@ class Page:
             ["Machine", filled("{cores} cores of {processor}, {memory_gb} GB, {file_system}, "
                                "{system}")],
             *self.cells(rows.MACHINE),
-            ["Python", filled("{python}, redis-py {redis_py} with hiredis {hiredis}").replace(
-                "with hiredis unknown", "without hiredis")],
+            ["Clients", filled("Python {python}, redis-py {redis_py} with hiredis {hiredis}, "
+                               "go-redis {go_redis}, redsync {redsync}, etcd's {etcd_client}")],
             ["Rounds", self.rounds()],
         ]).replace("---:", "---")
 
@@ -134,7 +153,7 @@ def write(published, folder):
             headline=page.headline(), results=page.compared(rows.MAIN), losses=page.losses(),
             port=table([rows.PORT_HEAD, ""], page.cells(rows.AT_PORT)),
             sidecars=table([rows.SIDECARS_HEAD, ""], page.cells(rows.WITH_SIDECARS)),
-            one_voter=page.compared(rows.ONE_VOTER, (TENURE, REDIS)),
+            one_voter=page.one_voter(), libraries=page.libraries(),
             further=page.compared([rows.SET, *rows.FURTHER]),
             alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
             outlasted=page.outlasted(),

@@ -6,6 +6,7 @@ import os
 import subprocess
 import tempfile
 
+import golang
 from bed import ROOT, load_command, measure
 from harness import Skip, check, free_port, wait_until
 
@@ -46,11 +47,7 @@ def server(name):
 @functools.cache
 def holders_program(programs):
     """Builds holders/, which has etcd's client."""
-    path = os.path.join(programs, "bench_holders")
-    subprocess.run(["go", "build", "-buildvcs=false", "-o", path, "."], check=True,
-                   cwd=os.path.join(ROOT, "tests", "bench", "holders"),
-                   env={**os.environ, "PATH": f"{os.environ['PATH']}:/usr/lib/go/bin"})
-    return path
+    return golang.program(programs, source=os.path.join(ROOT, "tests", "bench", "holders"))
 
 
 class Etcd:
@@ -135,6 +132,9 @@ class Redis:
     def pids(self):
         return [self.process.pid]
 
+    def leader_socket(self):
+        return self.path
+
     def clean(self):
         self.ask("FLUSHALL")
 
@@ -174,13 +174,21 @@ class ReplicatedRedis:
     def has_replicas(self):
         return self.primary.ask("INFO", "replication").count("state=online") == 2
 
+    def pids(self):
+        return [copy.process.pid for copy in self.copies]
+
+    def leader_socket(self):
+        return self.primary.path
+
+    def clean(self):
+        self.primary.clean()
+
     def play(self, workload, connections, seconds, depth=1, is_synced=False):
         """`is_synced`: by WAITAOF, until the replica has synced the write too."""
-        self.primary.clean()
+        self.clean()
         figures = measure(load_command(workload, connections, seconds,
                                        [f"redis://{self.primary.path}"], f"-p{depth}",
-                                       "-a" if is_synced else "-w"),
-                          [copy.process.pid for copy in self.copies])
+                                       "-a" if is_synced else "-w"), self.pids())
         check(self.has_replicas(), "Redis has lost a replica")
         return figures
 

@@ -7,7 +7,7 @@ import sys
 import uuid
 
 from bed import ROOT, Cluster, run_json
-from rates import python_packages
+from libraries import python_packages
 from trial import TENURE
 
 SMALL, LARGE = 1000, 10_000

@@ -1,8 +1,9 @@
 """A load from one Python client: `python_load.py SYSTEM SOCKET WAY CALLERS SECONDS`.
 
-SYSTEM is `redis`, or the directory that has the package `tenure`. Each caller has keys of its own.
-Redis gets one call of a script for each verb. The output is that of bench_load, and `client_us`:
-this process's processor time for an operation. WAY is
+SYSTEM is `redis`, `redis-wait`, or the directory that has the package `tenure`. Each caller has
+keys of its own. Redis gets one call of a script for each verb. With `redis-wait`, each command has
+WAIT 1 0 behind it in one pipeline. The output is that of bench_load, and `client_us`: this
+process's processor time for an operation. WAY is
 
     mixed     threads play 70 % renewals, 20 % takes, 5 % claims and 5 % releases
     asyncio   tasks play the same
@@ -40,11 +41,23 @@ def connect_tenure(package, path, is_async):
             lambda key: client.lock(key, ttl_ms=TTL_MS))
 
 
-def connect_redis(_, path, is_async):
+def connect_redis(system, path, is_async):
     import redis.asyncio  # Tenure's side does without it
+
+    def with_wait(*words, **options):
+        """WAIT counts only the writes of its own connection, which a pipeline guarantees."""
+        pipeline = client.pipeline(transaction=False)
+        return pipeline.execute_command(*words, **options).wait(1, 0).execute()
+
+    async def with_wait_async(*words, **options):
+        return (await with_wait(*words, **options))[0]
+
     with redis.Redis(unix_socket_path=path) as loader:
         digests = {verb: loader.script_load(text) for verb, text in SCRIPTS.items()}
     client = (redis.asyncio if is_async else redis).Redis(unix_socket_path=path)
+    if system == "redis-wait":
+        client.execute_command = with_wait_async if is_async else (
+            lambda *words, **options: with_wait(*words, **options)[0])
     return ((lambda verb, key: client.evalsha(digests[verb], 1, key, OWNER, TTL_MS)), bool,
             lambda key: client.lock(key, timeout=TTL_MS / 1000))
 
@@ -94,7 +107,8 @@ class Caller:
 
 async def main(system, path, way, count, seconds):
     is_async = way == "asyncio"
-    client = (connect_redis if system == "redis" else connect_tenure)(system, path, is_async)
+    connect = connect_redis if system in ("redis", "redis-wait") else connect_tenure
+    client = connect(system, path, is_async)
     callers = [Caller(number, *client) for number in range(int(count))]
     with concurrent.futures.ThreadPoolExecutor(len(callers)) as pool:
         async def play(length_s):

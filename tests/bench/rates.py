@@ -6,7 +6,7 @@ import subprocess
 
 import harness
 from api import Api
-from bed import ROOT, Cluster, Nodes, measure, memory_mb, python_command
+from bed import Cluster, Nodes, measure, memory_mb
 from harness import check, wait_until
 from peers import Etcd, Redis, ReplicatedRedis
 from remote import Ports
@@ -156,59 +156,6 @@ def case_watched(trial):
     trial.interleave({"renew": {"alone": lambda: plain.play("renew", 1, 1),
                                 "watched": lambda: with_watcher(watched, False),
                                 "yielding": lambda: with_watcher(yielding, True)}})
-
-
-def python_packages(trial):
-    """Each build's own package. A release's source lies beside its programs, or around them."""
-    packages = {}
-    for name, programs in trial.builds.items():
-        for source in [ROOT] if name == TENURE else [f"{programs}/../source", f"{programs}/../.."]:
-            is_own = name == TENURE or os.path.realpath(source) != os.path.realpath(ROOT)
-            if is_own and os.path.isdir(package := os.path.join(source, "client", "python")):
-                packages.setdefault(name, package)
-    return packages
-
-
-def case_python_locks(trial):
-    """Python's locks in one thread and in eight. A release's client uses the same cluster."""
-    packages, cluster = python_packages(trial), trial.start(Cluster, 3)
-
-    def play(package, callers):
-        command = python_command(trial.folder, package, cluster.leader_socket(), "lock", callers)
-        return measure(command, cluster.pids())
-
-    loads = {"locks/1": 1, "locks/8": 8}
-    trial.interleave({row: {name: functools.partial(play, package, callers)
-                            for name, package in packages.items()}
-                      for row, callers in loads.items()})
-    for row in loads:
-        trial.keeps_rate(row)
-
-
-def case_python(trial):
-    """The Python client with threads, asyncio and locks, and its cost, beside redis-py."""
-    packages = python_packages(trial)
-    systems = {REDIS: trial.start(Redis),
-               **{name: trial.start(Cluster, 3, build=name) for name in packages}}
-    trial.warm(*systems.values())
-
-    def play(name, way, callers):
-        system = systems[name]
-        system.clean()
-        end = (("redis", system.path) if name == REDIS else
-               (packages[name], system.leader_socket()))
-        return measure(python_command(trial.folder, *end, way, callers), system.pids())
-
-    loads = {"python/take": ("take", 1), "threads": ("mixed", 8), "threads/32": ("mixed", 32),
-             "python/lock": ("lock", 8), "asyncio": ("asyncio", 64)}
-    trial.interleave({row: {name: functools.partial(play, name, *load) for name in systems}
-                      for row, load in loads.items()})
-    for row, least, goal in (("threads", 0.4, 0.6), ("threads/32", 0.4, 0.9),
-                             ("asyncio", 0.9, 1.2)):
-        ratio = trial.ratio(row, TENURE, REDIS, "per_s")
-        trial.at_least(f"Python's {row} over redis-py", ratio, least, goal)
-    cost = trial.ratio("python/take", TENURE, REDIS, "client_us")
-    trial.at_most("Python's processor time for a blocking take over redis-py", cost, 2.2, goal=1.5)
 
 
 def case_embedded(trial):

@@ -5,6 +5,7 @@ An entry has the row's `cells` by system, how many times Tenure `leads` each pee
 apart from them, and names its own.
 """
 import collections
+import itertools
 import json
 import math
 import os
@@ -15,7 +16,7 @@ from figures import Figures, number, spread
 from outlast import LADDERS
 from paused_disk import PAUSE_S
 from sidecars import SIDECARS, START_S
-from trial import ETCD, PORT, REDIS, REPLICATED, TENURE, WAITAOF
+from trial import ETCD, ONE_VOTER, PORT, REDIS, REPLICATED, TENURE, WAITAOF
 
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "published.json")
 SYSTEMS = (TENURE, ETCD, REPLICATED, REDIS)
@@ -98,17 +99,25 @@ MAIN = [
     Line(f"Memory of a node with {LEASES:,} leases, MB", f"memory/{LEASES}", "rss_mb",
          "Large tables"),
 ]
-ONE_VOTER = [Line(f"{what} per s, {connections}", f"alone/{workload}/{count}", "per_s", "One voter")
-             for what, workload in (("One voter's takes", "take"), ("One voter's reads", "owner"))
-             for connections, count in (("one connection", 1), ("64 connections", 64))]
+ALONE_BESIDE_REDIS = [
+    Line(f"{what} per s, {connections}", f"alone/{workload}/{count}", "per_s", f"Lone {workload}")
+    for what, workload in (("One voter's takes", "take"), ("One voter's reads", "owner"))
+    for connections, count in (("one connection", 1), ("64 connections", 64))]
+# Each has two lines: one voter beside one Redis, and three voters beside both kinds of Redis.
+LIBRARIES = [
+    (Line(f"{label}, one voter", row, name, group, {TENURE: ONE_VOTER, REDIS: REDIS}),
+     Line(label, row, name, group, {system: system for system in (TENURE, REPLICATED, REDIS)}))
+    for label, row, name, group in (
+        ("Python, 8 threads, calls per s", "threads", "per_s", "Python"),
+        ("Python, 32 threads, calls per s", "threads/32", "per_s", "Python"),
+        ("Python, 64 asyncio tasks, calls per s", "asyncio", "per_s", "Python"),
+        ("Python, 8 threads, locks per s", "python/lock", "per_s", "Python"),
+        ("Python's processor time per blocking take, µs", "python/take", "client_us", "Python"),
+        ("Go, 64 goroutines, takes per s", "go/take", "per_s", "Go"),
+        ("Go, 64 goroutines, locks per s", "go/lock", "per_s", "Go"))]
 FURTHER = [
-    Line("Python, 8 threads, calls per s", "threads", "per_s", "Python"),
-    Line("Python, 32 threads, calls per s", "threads/32", "per_s", "Python"),
-    Line("Python, 64 asyncio tasks, calls per s", "asyncio", "per_s", "Python"),
-    Line("Python, 8 threads, locks per s", "python/lock", "per_s", "Python"),
-    Line("Python's processor time per blocking take, µs", "python/take", "client_us", "Python"),
-    Line("Go, 64 goroutines, takes per s", "go/take", "per_s", "Go"),
-    Line("Go, 64 goroutines, locks per s", "go/lock", "per_s", "Go"),
+    Line("Go, 64 goroutines, locks per s, beside etcd", "go/lock", "per_s", "Go",
+         {TENURE: TENURE, ETCD: ETCD}),
     Line("Renewing 10,000 keys by name, ms", "renew", "p50_ms", "Renewals"),
     Line("Renewing all 10,000 keys of an owner, ms", "renew_all", "p50_ms", "Renewals"),
     Line("Handovers of one lock among 64 waiters, per s", "handover/64", "per_s", "Queues"),
@@ -142,14 +151,18 @@ ALONE = [
     single(f"Longest wait during snapshots of {LEASES:,} leases, ms", f"wait/{LEASES}", "wait_ms"),
     single("Peak memory of a node with that table, MB", f"memory/{LEASES}", "peak_mb"),
     single("Memory of an idle voter, MB", "idle", "rss_mb"),
+    single(f"Saving a snapshot of {LEASES:,} leases, s", "backup", "save_s"),
     Single("Leases lost in all failovers", "kill -9", lost),
+    single("Rounds with an election after the round trip has jumped to 1.2 s", "sudden distance",
+           "elected", text=lambda values: f"{sum(values)} of {len(values)}" * bool(values)),
 ]
 SYNC = single("Disk sync of 4 KiB, three at once, ms", "sync", "p50_ms", "disk", text=spread)
 MACHINE = [
     SYNC,
     single("Round trip between distant nodes, ms", "round trip", "p50_ms", "network"),
 ]
-ALL = [*MAIN, *ONE_VOTER, SET, *FURTHER, *AT_PORT, *WITH_SIDECARS, *ALONE, *MACHINE]
+COMPARED = [*MAIN, *ALONE_BESIDE_REDIS, *itertools.chain(*LIBRARIES), SET, *FURTHER]
+ALL = [*COMPARED, *AT_PORT, *WITH_SIDECARS, *ALONE, *MACHINE]
 
 
 def measured(figures, line):

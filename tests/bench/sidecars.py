@@ -3,6 +3,9 @@
 Each turn has a cluster of its own and ends it, so that one build's sidecars never run during
 another's turn. A cluster that is overloaded is a result, not a failure: the start is followed for
 START_S, each load for LOAD_DEADLINE_S, and only the requests that succeed are counted.
+
+In a fleet each sidecar has a host of its own. Here they run at the lowest priority, so that they
+get only the processor time that the voters leave.
 """
 import concurrent.futures
 import contextlib
@@ -59,6 +62,7 @@ def start_at_once(cluster, count):
         try:
             began_s = time.monotonic()
             for node in waiting:
+                node.prefix = ["nice", "-n", "19"]
                 node.start()
             while waiting and time.monotonic() < began_s + START_S:
                 node = waiting.pop(0)

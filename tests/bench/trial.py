@@ -16,6 +16,7 @@ from machine import wait_for_quiet
 FAILURES = (SystemExit, TestFailure, ApiError, OSError, subprocess.SubprocessError)
 TENURE, ETCD, REDIS, REPLICATED = "Tenure", "etcd", "Redis", "Redis WAIT"
 WAITAOF = "Redis WAITAOF"
+ONE_VOTER = "one voter"
 PORT = "Tenure port"  # the same nodes through their network ports
 RELEASE = "release"  # the Tenure that --against names
 

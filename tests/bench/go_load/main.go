@@ -1,9 +1,10 @@
 // Measures 64 goroutines on one client, each with a key of its own:
 //
-//	go_load take|lock tenure|redis|etcd SECONDS ADDRESS
+//	go_load take|lock tenure|redis|redis-wait|etcd SECONDS ADDRESS
 //
-// A take writes the key whoever has it. A lock is an acquisition and its release. After a warm-up
-// the program prints an empty line, and at the end one line of JSON.
+// A take writes the key whoever has it, unless it has a teardown marker. A lock is an acquisition
+// and its release. With redis-wait, each command has WAIT 1 0 behind it in one pipeline. After a
+// warm-up the program prints an empty line, and at the end one line of JSON.
 package main
 
 import (
@@ -34,6 +35,31 @@ const (
 
 var ctx = context.Background()
 
+// take is the script of ../load.c.
+var take = redis.NewScript(`local held = redis.call('GET', KEYS[1])
+if held and held:sub(1, 4) == 'del:' then return 0 end
+redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2]) return 1`)
+
+// waiter is a hook that sends each command of a client through another one, with WAIT behind it.
+// WAIT counts only the writes of its own connection, which a pipeline guarantees.
+type waiter struct{ through *redis.Client }
+
+func (waiter) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (waiter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (w waiter) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, command redis.Cmder) error {
+		pipeline := w.through.Pipeline()
+		_ = pipeline.Process(ctx, command) // This only queues it.
+		pipeline.Do(ctx, "WAIT", 1, 0)
+		_, err := pipeline.Exec(ctx)
+		return err
+	}
+}
+
 func must[T any](value T, err error) T {
 	if err != nil {
 		log.Fatal(err)
@@ -56,10 +82,18 @@ func connect(workload, system, address string) func(key string) error {
 			}
 			return lock.Unlock()
 		}
-	case "redis": // The default pool would have fewer connections than there are goroutines.
-		client := redis.NewClient(&redis.Options{Network: "unix", Addr: address, PoolSize: goroutines})
+	case "redis", "redis-wait":
+		dial := func() *redis.Client { // The default pool has fewer connections than we have goroutines.
+			return redis.NewClient(&redis.Options{Network: "unix", Addr: address, PoolSize: goroutines})
+		}
+		client := dial()
+		if system == "redis-wait" {
+			client.AddHook(waiter{dial()})
+		}
 		if workload == "take" {
-			return func(key string) error { return client.Set(ctx, key, "owner", ttl).Err() }
+			return func(key string) error {
+				return take.Run(ctx, client, []string{key}, "owner", ttl.Milliseconds()).Err()
+			}
 		}
 		locks := redsync.New(goredis.NewPool(client))
 		return func(key string) error {
