@@ -8,7 +8,7 @@ add_library(Tenure::portable INTERFACE IMPORTED GLOBAL)
 if(TENURE_PORTABLE)
     # -static-pie is given as a library, so that it follows CMake's -pie: gcc obeys the last.
     target_link_libraries(Tenure::portable INTERFACE $<TARGET_OBJECTS:portable> -static-pie)
-    target_link_options(Tenure::portable INTERFACE -Wl,--gc-sections,--wrap=dlopen
+    target_link_options(Tenure::portable INTERFACE -Wl,--gc-sections,--wrap=dlopen,--wrap=syscall
         -Wl,--wrap=X509_get_default_cert_file,--wrap=X509_get_default_cert_area)
     set_property(TARGET PkgConfig::OPENSSL APPEND
         PROPERTY INTERFACE_LINK_LIBRARIES -l:libz.a -l:libzstd.a)

@@ -15,6 +15,7 @@ import tempfile
 
 import pytest
 
+from ephemeral_nodes import Sidecar, invite
 from harness import Cluster, Node, Skip, check, wait_until
 from node_reports import metric
 from release_files import (MACHINES, PROGRAMS, Release, build_release, container, load_image,
@@ -101,6 +102,18 @@ def case_release_quick(native: Release, build: pathlib.Path) -> str:
                    "pytest", "-q", "-n", str(3 * len(os.sched_getaffinity(0))), "--rounds", "quick",
                    "-m", "real and quick", "-p", "no:cacheprovider", ROOT / "tests/cluster")
     return said.splitlines()[-1]
+
+
+def case_release_without_io_uring(native: Release, build: pathlib.Path) -> None:
+    """A node serves where io_uring can be set up but not used. A sidecar does not even try it."""
+    with Cluster(1, ready=False, build=native.prefix / "bin") as cluster:
+        cluster.nodes[0].prefix = [build / "refusing_kernel", "io_uring_enter"]
+        cluster.start()
+        sidecar = Sidecar(cluster, invite(cluster, cluster.nodes[0]))
+        sidecar.join()
+        sidecar.serve("box")
+        files = run("ls", "-l", f"/proc/{sidecar.process.pid}/fd")
+        check("eventpoll" in files and "io_uring" not in files, f"the sidecar has {files}")
 
 
 def join_by_name(release: Release, root: pathlib.Path, *options: str) -> None:

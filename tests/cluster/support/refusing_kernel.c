@@ -33,6 +33,7 @@ static const struct refusal refusals[] = {
     {"pwritev2", SYS_pwritev2, 0, 0, ENOSYS},
     {"pwritev", SYS_pwritev, 0, 0, EIO},
     {"io_uring", SYS_io_uring_setup, 0, 0, ENOSYS},
+    {"io_uring_enter", SYS_io_uring_enter, 0, 0, EPERM},
     {"kaio", SYS_io_setup, 0, 0, ENOSYS},
     {"o_tmpfile", SYS_openat, 2, O_TMPFILE & ~O_DIRECTORY, EOPNOTSUPP},
     {"o_direct", SYS_fcntl, 2, O_DIRECT, EINVAL},
