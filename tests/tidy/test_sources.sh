@@ -49,4 +49,21 @@ expect line_skips_updates_and_tabs source_from_lines \
     'deb http://x bookworm-updates main\ndeb\tmirror+file:/m  bookworm\tmain\n' \
     'deb mirror+file:/m bookworm-backports main'
 expect line_needs_main source_from_lines 'deb http://a bookworm contrib\n' ''
+expect line_with_the_old_component_of_security source_from_lines \
+    'deb http://a bookworm updates/main\n' 'deb http://a bookworm-backports main'
+expect deb822_with_the_old_component_of_security source_from_deb822 \
+    'Types: deb\nSuites: bookworm\nComponents: updates/main\nURIs: http://a' "${head}URIs: http://a"
+
+# Runs copy_source where apt says that Debian's suite is in this input, by the name `oldstable`.
+# shellcheck disable=SC2317 # called by expect
+copy_of_alias() (
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    cat >"$work/own.list"
+    apt-get() { echo "oldstable $work/own.list:2"; }
+    copy_source "$1" "$2" "$work" && cat "$work/$2".*
+)
+expect apt_tells_debian_from_a_vendor copy_of_alias \
+    'deb http://vendor bookworm main\ndeb http://a oldstable main\n' \
+    'deb http://a bookworm-backports main'
 exit "$failed"
