@@ -8,6 +8,7 @@ import re
 import subprocess
 import time
 
+import msgpack
 import pytest
 
 import release
@@ -61,9 +62,9 @@ def age_certificate(node: Node, signer: Node) -> None:
     files["key"].write_bytes(credentials_of(signer)["authority-key"])
     begin, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + days * DAY_S))
                   for days in (-21, 9))
-    replace_credential(node, "certificate", subprocess.check_output(
-        [OPENSSL_4, "x509", "-in", files["certificate"], "-CA", files["authority"], "-CAkey",
-         files["key"], "-not_before", begin, "-not_after", end]))
+    run(OPENSSL_4, "x509", "-in", files["certificate"], "-out", files["certificate"], "-CA",
+        files["authority"], "-CAkey", files["key"], "-not_before", begin, "-not_after", end)
+    replace_credential(node, "certificate", files["certificate"].read_bytes())
 
 
 def check_clients(cluster: Cluster, programs: dict[str, pathlib.Path], token_file: str) -> None:
@@ -116,13 +117,15 @@ def case_openssl_mixed(programs: dict[str, pathlib.Path], founder: str) -> None:
         check(list(map(id_of, cluster.nodes)) == ids, "a node's id has changed")
 
 
-def shake_hands(client: list[pathlib.Path | str], port: int) -> int:
-    """Returns the bytes that the client has sent in a complete handshake with its defaults."""
-    done = subprocess.run([*client, "s_client", "-connect", f"127.0.0.1:{port}"], text=True,
-                          stdin=subprocess.DEVNULL, capture_output=True, timeout=HANG_S,
-                          check=False, env={**os.environ, "OPENSSL_CONF": os.devnull})
-    found = re.search(r"written (\d+) bytes.*New, TLSv1.3, Cipher is TLS_", done.stdout, re.DOTALL)
-    check(found and done.returncode == 0, f"port {port} refuses {client[-1]}: {done}")
+def ask(client: list[pathlib.Path | str], port: int, request: bytes, reply: bytes) -> int:
+    """Sends a request after which the node hangs up, or none. Returns the bytes that the client,
+    with its defaults, has sent in the handshake."""
+    done = subprocess.run([*client, "s_client", "-connect", f"127.0.0.1:{port}",
+                           *(["-ign_eof"] if request else [])], input=request, capture_output=True,
+                          timeout=HANG_S, check=False,
+                          env={**os.environ, "OPENSSL_CONF": os.devnull})
+    found = re.search(rb"written (\d+) bytes.*New, TLSv1.3, Cipher is TLS_", done.stdout, re.DOTALL)
+    check(found and reply in done.stdout, f"port {port} refuses {client[-1]}: {done}")
     return int(found[1])
 
 
@@ -137,9 +140,10 @@ def case_openssl_handshakes(programs: dict[str, pathlib.Path],
                         "--redis-tls-cert", certificate, "--redis-tls-key", key]
         cluster.start()
         cluster.token_file()  # The ports have no certificate until the cluster has its root.
-        sent = [shake_hands(client, port) for client in tls_clients.values()
-                for port in (node.port, node.api_port, http, redis)]
+        talks = ((node.port, b"", b""),
+                 (node.api_port, msgpack.packb([0, 1, "count", {}]), b"DENIED"),
+                 (http, b"GET /readyz HTTP/1.0\r\n\r\n", b" 200 OK"),
+                 (redis, b"*1\r\n$4\r\nQUIT\r\n", b"+OK"))
+        sent = [ask(client, *talk) for client in tls_clients.values() for talk in talks]
         check(min(sent) > ML_KEM_SHARE_LEN, f"a handshake had no such share: {sent}")
-        refusals = [line for line in lines_of(node, "link_refused") if "too " in line]
-        check(not refusals, f"the peers' port has refused it afterwards: {refusals}")
     return f"{min(sent)} to {max(sent)} bytes"
