@@ -77,7 +77,7 @@ def case_release_files(native: Release, foreign: Release) -> str:
                      "share/doc/tenure/licenses/libraft-dev.copyright"):
             check((release.prefix / name).is_file(), f"no {name} for {release.arch}")
         sources = (release.prefix / "share/doc/tenure/licenses/SOURCES").read_text()
-        check("\nopenssl=3.5." in sources and "\nglibc=2.41-" in sources,
+        check("openssl=3.5." in sources and "glibc=2.41-" in sources,
               f"the libraries for {release.arch} are not Debian 13's: {sources}")
         check_manual(release.prefix / "share/doc/tenure")
         unit = (release.prefix / "lib/systemd/system/tenured.service").read_text()

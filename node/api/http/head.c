@@ -8,6 +8,7 @@
 
 /* The result of checking a request's headers. */
 struct header_scan {
+    struct slice host; /* the value of a Host header */
     unsigned host_count;
     unsigned authorization_count;
     unsigned length_count; /* headers that say where the body ends */
@@ -30,7 +31,7 @@ static struct slice header_or_empty(const struct http_request *request, const ch
 
 bool head_check(struct http_request *request, const char *target, const char *version)
 {
-    if (is_head_too_large(request)) {
+    if (!request_line_add_query(request) || is_head_too_large(request)) {
         refuse_large_head(request);
         return false;
     }
@@ -44,8 +45,7 @@ bool head_check(struct http_request *request, const char *target, const char *ve
 
 bool head_passes_guard(struct http_request *request)
 {
-    struct slice host =
-        request->target_host.len > 0 ? request->target_host : header_or_empty(request, "Host");
+    struct slice host = request->target_host.len > 0 ? request->target_host : request->host;
     if (!request->is_api) {
         return request->route->is_public ||
                page_login_passes(request, host, header_or_empty(request, "Authorization"));
@@ -65,6 +65,7 @@ static bool is_head_too_large(const struct http_request *request)
         MHD_get_connection_info(request->connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
     int field_count = MHD_get_connection_values(
         request->connection, MHD_HEADER_KIND | MHD_COOKIE_KIND | MHD_GET_ARGUMENT_KIND, NULL, NULL);
+    field_count -= request->has_stand_in ? 1 : 0;
     return info->header_size > HTTP_HEAD_LEN_MAX || field_count > (int)HTTP_FIELDS_MAX;
 }
 
@@ -97,8 +98,9 @@ static const char *path_of_target(const char *target, struct slice *out_target_h
  * at this stage makes libmicrohttpd close the connection without reading a body. */
 static void check_head(struct http_request *request, const char *version)
 {
-    struct header_scan scan = {0};
+    struct header_scan scan = {.host = slice_text("")};
     (void)MHD_get_connection_values(request->connection, MHD_HEADER_KIND, on_header, &scan);
+    request->host = scan.host;
     /* RFC 9112, 3.2 requires a Host everywhere, but health checks of load balancers often lack it.
      */
     bool needs_host = strcmp(version, MHD_HTTP_VERSION_1_0) != 0 &&
@@ -132,8 +134,11 @@ static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char 
     (void)kind;
     struct header_scan *scan = ctx;
     struct slice text = without_trailing_blanks(value);
-    bool is_host_header = strcasecmp(name, "Host") == 0;
-    scan->host_count += is_host_header ? 1 : 0;
+    bool is_host_header = strcasecmp(name, "Host") == 0 && !request_line_is_stand_in(name);
+    if (is_host_header) {
+        scan->host = text;
+        scan->host_count++;
+    }
     if (name[0] == '\0' || strpbrk(name, " \t\r") != NULL || strchr(value, '\r') != NULL) {
         scan->mistake = "A header is malformed."; /* RFC 9112, 2.2 and 5.1 */
     } else if (is_host_header && !is_host(text)) {

@@ -241,6 +241,7 @@ static struct MHD_Daemon *start_daemon(struct http *http)
                             MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY_LEN,
                             MHD_OPTION_NOTIFY_CONNECTION, connection_on_event, http,
                             MHD_OPTION_NOTIFY_COMPLETED, request_on_completed, http,
+                            MHD_OPTION_URI_LOG_CALLBACK, request_line_on_target, http,
                             MHD_OPTION_END);
     /* clang-format on */
 }

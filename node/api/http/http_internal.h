@@ -83,6 +83,10 @@ struct http_request {
     bool waits;    /* counted in http->waiting_count */
     const char *method;
     const char *path;
+    char *query;       /* while request_line.c hides it from libmicrohttpd; otherwise NULL */
+    char query_first;  /* its first character, in whose place is a NUL meanwhile */
+    bool has_stand_in; /* libmicrohttpd has a Host header that the client has not sent */
+    struct slice host; /* the value of the client's Host header; otherwise empty */
     struct buf upload; /* the request's body until it is routed; counted in http->uploads_len */
     struct slice target_host;       /* host and port of an absolute request URL; otherwise empty */
     const struct http_route *route; /* NULL if no route matches the request's path */
@@ -209,6 +213,18 @@ void tunnel_pump(void *ctx);
 
 void tunnel_close(struct http_request *request);
 
+/* --- request_line.c */
+
+/* libmicrohttpd calls this when a request line has arrived. Returns NULL. */
+void *request_line_on_target(void *ctx, const char *target, struct MHD_Connection *connection);
+
+/* Gives libmicrohttpd the arguments of the query, once the headers have arrived. Returns false if
+ * they do not fit into the connection's memory. */
+NODISCARD bool request_line_add_query(struct http_request *request);
+
+/* Returns true for the name of a header that the client has not sent. */
+bool request_line_is_stand_in(const char *header_name);
+
 /* --- head.c */
 
 /* Reads the request line and the headers, and answers if they are unacceptable. Returns false if
@@ -220,6 +236,7 @@ bool head_passes_guard(struct http_request *request);
 
 /* --- request.c */
 
+struct http_request *request_of(struct MHD_Connection *connection);
 enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, const char *path,
                                   const char *method, const char *version, const char *upload,
                                   size_t *upload_len, void **request_ctx);

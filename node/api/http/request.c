@@ -15,7 +15,6 @@ struct query_walk {
     void *ctx;
 };
 
-static struct http_request *request_of(struct MHD_Connection *connection);
 static enum MHD_Result on_query_pair(void *ctx, enum MHD_ValueKind kind, const char *name,
                                      size_t name_len, const char *value, size_t value_len);
 static void on_hang_up(void *ctx);
@@ -151,6 +150,11 @@ bool http_hold(struct http_request *request, const struct http_callbacks *callba
     return true;
 }
 
+struct http_request *request_of(struct MHD_Connection *connection)
+{
+    return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
+}
+
 /* libmicrohttpd calls this when the headers have arrived, with each piece of a body, when the
  * request is complete, and after each resume. */
 enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, const char *path,
@@ -197,8 +201,10 @@ void request_on_completed(void *ctx, struct MHD_Connection *connection, void **r
                           enum MHD_RequestTerminationCode code)
 {
     (void)ctx;
-    (void)request_ctx;
     (void)code;
+    if (*request_ctx == NULL) {
+        return; /* it has ended before its headers were complete */
+    }
     struct http_request *request = request_of(connection);
     request_end(request);
     request->was_served = true;
@@ -353,11 +359,6 @@ void request_take_back(struct http_request *request)
     if (callbacks.on_gone != NULL) {
         callbacks.on_gone(callbacks.ctx);
     }
-}
-
-static struct http_request *request_of(struct MHD_Connection *connection)
-{
-    return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
 }
 
 static enum MHD_Result on_query_pair(void *ctx, enum MHD_ValueKind kind, const char *name,

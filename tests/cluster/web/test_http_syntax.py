@@ -1,5 +1,6 @@
 """The HTTP port answers every request, by RFC 9112 and within its stated limits."""
 import contextlib
+import os
 import re
 import socket
 import subprocess
@@ -7,6 +8,7 @@ import subprocess
 import pytest
 
 from harness import Cluster, check
+from http_api import HttpApi
 from http_pages import HTTP, address_of
 
 HEAD_LEN_MAX = 16384
@@ -64,10 +66,11 @@ def case_http_syntax():
         # A newer libmicrohttpd refuses an unknown coding itself, with 501.
         codes = codes_of(address, f"GET /livez HTTP/1.1\r\n{HOST}Transfer-Encoding: gzip\r\n\r\n")
         check(codes in ([400], [501]), f"with an unknown coding: {codes}")
-        # Some health checks send no Host. libmicrohttpd 1.0 refuses that itself, as RFC 9112 asks.
-        version = subprocess.check_output(["pkgconf", "--modversion", "libmicrohttpd"], text=True)
-        codes = codes_of(address, "GET /livez HTTP/1.1\r\n\r\n")
-        check(codes == [200 if version.startswith("0.") else 400], f"without Host: {codes}")
+        # Some health checks send no Host. From 1.0.2 on, libmicrohttpd refuses that itself.
+        is_later = not os.environ.get("TENURE_STATIC") and subprocess.call(
+            ["pkgconf", "--max-version=1.0.1", "libmicrohttpd"]) != 0
+        codes = codes_of(address, 2 * "GET /livez HTTP/1.1\r\n\r\n")
+        check(codes == ([400] if is_later else [200, 200]), f"without Host: {codes}")
         for header in ("Cookie", "Other"):
             for length in (8200, HEAD_LEN_MAX, HEAD_LEN_MAX + 1, *range(16000, 32000, 53)):
                 codes = codes_of(address, padded(header, length))
@@ -80,3 +83,32 @@ def case_http_syntax():
         check(not wrong, f"{len(wrong)} wrong answers: {wrong[:30]}")
         codes = codes_of(address, 3 * padded("Cookie", HEAD_LEN_MAX))
         check(codes == [200] * 3, f"three pipelined requests of the largest size: {codes}")
+
+
+@pytest.mark.quick
+def case_http_without_headers() -> None:
+    """A request line alone, which fills the connection's memory in any way, stops no node."""
+    lines = [*(f"GET /livez{'x' * length}?a" for length in range(15_000, 70_000, 701)),
+             *(f"GET{'X' * length} /livez?a" for length in range(15_000, 70_000, 701)),
+             *(f"GET /livez?{'a&' * count}a" for count in range(FIELDS_MAX, 1400, 9))]
+    with Cluster(1, options=HTTP) as cluster:
+        address = address_of(cluster.nodes[0])
+        for line in lines:
+            codes = codes_of(address, f"{line} HTTP/1.0\r\n\r\nmore")
+            check(all(code >= 400 for code in codes), f"{len(line)} bytes of {line[:20]}: {codes}")
+            check(cluster.nodes[0].process.poll() is None, f"{len(line)} bytes of {line[:20]}")
+        codes = codes_of(address, f"GET /livez?{'a&' * (FIELDS_MAX - 1)}a HTTP/1.0\r\n\r\n")
+        check(codes == [200], f"the most arguments that are allowed: {codes}")
+
+
+@pytest.mark.quick
+def case_http_query() -> None:
+    """Each release of libmicrohttpd gives the node the same key."""
+    with Cluster(1, options=HTTP) as cluster, cluster.nodes[0].api() as local:
+        with HttpApi(cluster.nodes[0], cluster.token_file(), tls=False) as api:
+            for text, key in (("a+b%2Bc", "a b+c"), ("50%", "50%"), ("%zz%41", "%zzA"),
+                              ("a=b?c%26", "a=b?c&"), ("%C3%BC", "ü")):
+                token = local.take(key, owner="a", ttl_ms=60_000)["token"]
+                reply = api.ask("GET", f"owner?k%65y={text}&")
+                check(f'"token":"{token}"'.encode() in reply.body,
+                      f"{text} is not read as {key}: {reply.body}")
