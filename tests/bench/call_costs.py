@@ -21,6 +21,7 @@ from node_reports import lines_of
 
 HANG_S = 120
 WINDOWS = 5
+STARTS = 7
 CALLS = 256  # in a window, each on a key of its own
 REQUESTS = {"take": {"owner": "host:0123456789abcdef0123456789abcdef", "ttl_ms": 3_600_000},
             "owner": {}}
@@ -117,12 +118,19 @@ def of_one_voter(programs: str) -> dict[str, float]:
 
 
 def of_a_sidecar(programs: str) -> dict[str, float]:
-    """Its start lasts until it has a seat, and a link to each of three voters."""
+    """Its start lasts until it has a seat, and a link to each of three voters. Two nodes may dial
+    each other at once, so the number of handshakes varies, and the cost is a median."""
+    starts = []
     with Cluster(3, build=programs) as cluster:
-        sidecar = Sidecar(cluster, invite(cluster, cluster.leader()))
-        counter = Counter(sidecar)
-        sidecar.start()
-        wait_until(lambda: len(lines_of(sidecar, "link_up")) >= 3, "it has its links", HANG_S)
-        sidecar.wait_seated()  # Only now, since each question would count.
-        start = counter.read()
-        return {"sidecar's start": start, "sidecar's take": per_call(counter, "take", 1)}
+        token = invite(cluster, cluster.leader())
+        for number in range(STARTS):
+            if number > 0:
+                cluster.nodes[-1].stop(HANG_S)
+            sidecar = Sidecar(cluster, token)
+            counter = Counter(sidecar)
+            sidecar.start()
+            wait_until(lambda: len(lines_of(sidecar, "link_up")) >= 3, "it has its links", HANG_S)
+            sidecar.wait_seated()  # Only now, since each question would count.
+            starts.append(counter.read())
+        return {"sidecar's start": statistics.median(starts),
+                "sidecar's take": per_call(counter, "take", 1)}

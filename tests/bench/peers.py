@@ -1,4 +1,8 @@
-"""etcd and Redis as they are measured: the programs that were given, or else those of Debian 13."""
+"""etcd and Redis as they are measured: the programs that were given, or else those of Debian 13.
+
+Linux may share the cores among sessions first, and then among their processes. So a server gets a
+session of its own where Tenure's nodes have one: everywhere but on the hosts of a test's network.
+"""
 import contextlib
 import functools
 import glob
@@ -77,7 +81,8 @@ class Etcd:
                    "--initial-advertise-peer-urls", peer, "--listen-peer-urls", peer,
                    "--listen-client-urls", url, "--advertise-client-urls", url, *self.options]
         with open(os.path.join(self.folder, f"{number}.log"), "ab") as log:
-            return subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+            return subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                                    start_new_session=not self.network)
 
     def client(self, *arguments, urls=None, host=3):
         return [*self.on(host), holders_program(self.programs), *map(str, arguments),
@@ -122,7 +127,7 @@ class Redis:
              "--appendonly", "yes", "--appendfsync", "always", "--save", "",
              "--locale-collate", "C",  # The root has no locales.
              "--auto-aof-rewrite-percentage", "0", "--maxclients", "10100", *self.options],
-            stdout=subprocess.DEVNULL)
+            stdout=subprocess.DEVNULL, start_new_session=not self.prefix)
         wait_until(lambda: self.ask("PING") == "PONG", "Redis answers")
 
     def ask(self, *words):
