@@ -1,7 +1,7 @@
 """What a call costs a running node in instructions, and a Python program in system calls.
 
-A node also works when nothing is asked of it, and more of that falls into a slow run. So each cost
-is the least of several windows of calls.
+A node's timers also run when nothing is asked of it, and more of that work falls into a slow run.
+So the rate of an idle node is subtracted, and each cost is the median of several windows of calls.
 """
 import contextlib
 import os
@@ -11,6 +11,7 @@ import signal
 import statistics
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 
 from api import Api
@@ -20,6 +21,7 @@ from harness import Cluster, Node, check, wait_until
 from node_reports import lines_of
 
 HANG_S = 120
+IDLE_S = 2
 WINDOWS = 5
 STARTS = 7
 CALLS = 256  # in a window, each on a key of its own
@@ -44,19 +46,30 @@ class Counter:
 
     def __init__(self, node: Node) -> None:
         self.node, self.dump_count = node, 0
+        self.idle_per_s, self.read_s = 0.0, 0.0
         self.path = os.path.join(node.folder, "callgrind")
         node.prefix = ["valgrind", "--quiet", "--tool=callgrind", f"--vgdb-prefix={self.path}-pipe",
                        f"--callgrind-out-file={self.path}"]
         node.environment = {"PATH": os.environ["PATH"]}  # the environment's size moves the stack
 
-    def read(self) -> int:
+    def measure_idle(self) -> None:
+        """From now on, a reading leaves out what the node would have done without calls."""
+        time.sleep(IDLE_S)  # for what follows a start
+        self.read()
+        began_s = self.read_s
+        time.sleep(IDLE_S)
+        self.idle_per_s = self.read() / (self.read_s - began_s)
+
+    def read(self) -> float:
         """The instructions of all threads since the last reading, or since the start."""
         subprocess.run(["vgdb", f"--vgdb-prefix={self.path}-pipe", "--max-invoke-ms=0",
                         f"--pid={self.node.process.pid}", "dump"], check=True, capture_output=True,
                        timeout=HANG_S)
         self.dump_count += 1
+        before_s, self.read_s = self.read_s, time.monotonic()
         dump = pathlib.Path(f"{self.path}.{self.dump_count}").read_text(errors="replace")
-        return int(re.search(r"^totals: (\d+)", dump, re.MULTILINE)[1])
+        total = int(re.search(r"^totals: (\d+)", dump, re.MULTILINE)[1])
+        return total - self.idle_per_s * (self.read_s - before_s)
 
 
 @contextlib.contextmanager
@@ -72,7 +85,7 @@ def stopped(node: Node) -> Iterator[None]:
 
 def per_call(counter: Counter, method: str, under_way: int) -> float:
     """Instructions for a call, with one call under way on each of so many connections."""
-    def play_window() -> int:
+    def play_window() -> float:
         for first in range(0, CALLS, under_way):
             with stopped(counter.node) if under_way > 1 else contextlib.nullcontext():
                 for number, api in enumerate(apis, first):
@@ -87,7 +100,7 @@ def per_call(counter: Counter, method: str, under_way: int) -> float:
         apis = [stack.enter_context(Api(counter.node.socket_path, HANG_S))
                 for _ in range(under_way)]
         play_window()  # It pays for the connections, and for keys that are new.
-        return min(play_window() for _ in range(WINDOWS)) / CALLS
+        return statistics.median(play_window() for _ in range(WINDOWS)) / CALLS
 
 
 def system_calls(node: Node, way: str) -> float:
@@ -110,6 +123,7 @@ def of_one_voter(programs: str) -> dict[str, float]:
         counter = Counter(node)
         node.start()
         cluster.wait_ready(deadline_s=HANG_S)
+        counter.measure_idle()
         return {**{f"{name}, {company}": per_call(counter, method, under_way)
                    for name, method in (("take", "take"), ("read", "owner"))
                    for company, under_way in (("alone", 1), ("64 under way", 64))},
@@ -132,5 +146,6 @@ def of_a_sidecar(programs: str) -> dict[str, float]:
             wait_until(lambda: len(lines_of(sidecar, "link_up")) >= 3, "it has its links", HANG_S)
             sidecar.wait_seated()  # Only now, since each question would count.
             starts.append(counter.read())
+        counter.measure_idle()
         return {"sidecar's start": statistics.median(starts),
                 "sidecar's take": per_call(counter, "take", 1)}
