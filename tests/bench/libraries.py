@@ -74,11 +74,11 @@ def case_python(trial: Trial) -> None:
 
     trial.interleave({row: {name: functools.partial(play, name, *load) for name in systems}
                       for row, load in PYTHON_LOADS.items()})
-    for row, alone, replicated in (("threads", 0.4, 0.4), ("threads/32", 0.4, 0.4),
-                                   ("asyncio", 0.9, 0.9), ("python/lock", 0.4, 0.4)):
+    for row, alone, replicated in (("threads", 0.7, 1), ("threads/32", 0.7, 0.65),
+                                   ("asyncio", 2, 3), ("python/lock", 0.43, 0.7)):
         bound_pairs(trial, row, alone, replicated)
     cost = trial.ratio("python/take", ONE_VOTER, REDIS, "client_us")
-    trial.at_most("Python's processor time for a blocking take over redis-py", cost, 2.2, goal=1)
+    trial.at_most("Python's processor time for a blocking take over redis-py", cost, 1.3, goal=1)
 
 
 def case_go(trial: Trial) -> None:
@@ -103,7 +103,7 @@ def case_go(trial: Trial) -> None:
     trial.interleave({
         f"go/{workload}": {name: functools.partial(play, workload, name) for name in names}
         for workload, names in (("take", systems), ("lock", (*systems, ETCD)))})
-    for row, alone, replicated in (("go/take", 0.65, 0.65), ("go/lock", 0.75, 0.75)):
+    for row, alone, replicated in (("go/take", 0.9, 1.2), ("go/lock", 1.1, 1.3)):
         bound_pairs(trial, row, alone, replicated)
         if RELEASE in loads:
             trial.keeps_rate(row)

@@ -16,12 +16,23 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: "One Redis"}
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
-    "Writes": "Takes: three nodes check, encrypt and sync each write, on shared cores.",
-    "Reads": "Reads: a majority must confirm a linearizable read. That explains most of the gap, "
-             "but not all: [one voter](#one-voter-beside-one-redis) is behind too.",
-    "Large tables": "Memory: a lease needs memory for its fencing token and two indexes.",
-    "Python": "Python: a few threads have few writes under way, so fewer writes share a sync.",
-    "Renewals": "Renewals: Tenure syncs each on a majority.",
+    "Writes": "**Takes, beside one Redis.** Three nodes check, encrypt and sync each write, on "
+              "shared cores. Redis syncs once, and has no failover.",
+    "Reads": "**Reads.** A majority must confirm a linearizable read. Redis answers from the "
+             "primary's memory, even if another has replaced it.",
+    "Lone owner": "**One voter's reads.** A read of a lease takes about twice the instructions of "
+                  "Redis's `GET`.",
+    "Python": "**Python's threads.** The interpreter runs one thread at a time, and the nodes "
+              "compete with it for the cores. So calls reach the leader a few at a time, and few "
+              "share an entry of the log. Three nodes then need more processor time for a call "
+              "than three Redis servers.",
+    "Python's locks": "**Python's locks.** Tenure's lock is renewed in the background, which costs "
+                      "the client a thread and its bookkeeping. redis-py's `Lock` is not renewed.",
+    "Renewals": "**Renewals, beside etcd.** Tenure syncs each on a majority, and etcd keeps it in "
+                "the leader's memory.",
+    "Large tables": "**Memory.** A lease needs memory for its fencing token and two indexes.",
+    "Cost": "**Processor time and bytes per take.** Each of three nodes does the work, and writes "
+            "whole blocks to its log.",
 }
 
 

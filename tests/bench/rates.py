@@ -137,8 +137,8 @@ def case_renewals(trial):
     systems = three_systems(trial)
     trial.interleave({"renew": trial.cells(only(systems, TENURE, REDIS), "renew", 1),
                       "renew_all": trial.cells(only(systems, TENURE, ETCD), "renew_all", 1)})
-    took_ms = trial.median("renew", TENURE, "p50_ms")
-    trial.bound(took_ms <= 20, f"10,000 keys are renewed within 20 ms ({took_ms:.1f})")
+    trial.at_least("Redis's time for 10,000 renewals over Tenure's",
+                   trial.ratio("renew", REDIS, TENURE, "p50_ms"), 1.6)
 
 
 def case_watched(trial):

@@ -111,7 +111,7 @@ LIBRARIES = [
         ("Python, 8 threads, calls per s", "threads", "per_s", "Python"),
         ("Python, 32 threads, calls per s", "threads/32", "per_s", "Python"),
         ("Python, 64 asyncio tasks, calls per s", "asyncio", "per_s", "Python"),
-        ("Python, 8 threads, locks per s", "python/lock", "per_s", "Python"),
+        ("Python, 8 threads, locks per s", "python/lock", "per_s", "Python's locks"),
         ("Python's processor time per blocking take, µs", "python/take", "client_us", "Python"),
         ("Go, 64 goroutines, takes per s", "go/take", "per_s", "Go"),
         ("Go, 64 goroutines, locks per s", "go/lock", "per_s", "Go"))]
