@@ -33,6 +33,29 @@ DAY_MS = 24 * 3600 * 1000
 SHARED_KEYS = ("seats", "gate", "readers", "early-file", "late-file")  # with permits or tickets
 
 
+def newest_format(commit: str) -> int:
+    return max(int(path.stem.removeprefix("format-"))
+               for path in pathlib.Path(HERE, commit).glob("format-*.json"))
+
+
+def releases() -> list[str]:
+    """The commits that have a folder here, oldest first."""
+    def version(commit: str) -> tuple[int, list[int]]:
+        packed = [path.name for path in pathlib.Path(HERE, commit).glob("tenure-client-*.tgz")]
+        return newest_format(commit), [int(part) for part in re.findall(r"\d+", "".join(packed))]
+
+    return sorted({path.parent.name for path in pathlib.Path(HERE).glob("*/format-*.json")},
+                  key=version)
+
+
+def to_run(rounds: str) -> list[str]:
+    """The releases whose programs a case runs: the newest of each format. Those in between seldom
+    show more, so they wait for `--rounds long`."""
+    if rounds == "long":
+        return releases()
+    return list({newest_format(commit): commit for commit in releases()}.values())
+
+
 @contextlib.contextmanager
 def locked(name):
     """Cases that run at the same time share the sources and builds, so one at a time makes them."""
@@ -355,12 +378,12 @@ def record(commit):
     binaries, source = build(commit, *LIBRARIES), unpack(commit)
     folder = os.path.join(HERE, commit)
     os.mkdir(folder)
-    with open(os.path.join(folder, "symbols.txt"), "w", encoding="ascii") as file:
-        print(*exported(binaries, source), sep="\n", file=file)
-    with open(os.path.join(folder, "python.txt"), "w", encoding="ascii") as file:
-        file.write(python_api(source, "record", os.path.join(source, "docs")))
-    with open(os.path.join(folder, "go.txt"), "w", encoding="ascii") as file:
-        print(*go_api(source), sep="\n", file=file)
+    lists = {"symbols.txt": "\n".join([*exported(binaries, source), ""]),
+             "python.txt": python_api(source, "record", os.path.join(source, "docs")),
+             "go.txt": "\n".join([*go_api(source), ""])}
+    for name, text in lists.items():
+        if all(text != path.read_text("ascii") for path in pathlib.Path(HERE).glob(f"*/{name}")):
+            pathlib.Path(folder, name).write_text(text, "ascii")
     pack_node_client(source, folder)
     os.environ["TENURE_BUILD"] = binaries
     for version in FORMATS:

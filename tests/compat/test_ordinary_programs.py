@@ -20,7 +20,7 @@ from harness import check
 from http_api import port_of
 from redis_port import Error, Wire
 
-RELEASES = ("81c30afd", "a0266260", "7d1e4b66", "8dd0ffa9", "a9c02cde", "3ff5ca43")
+FIRST_FORMAT = 5  # that of 0.4.0, the first release that these programs can use
 TTL = {"ttl_ms": 600_000}
 PAUSES_S = (0, 0, 0, 0.02, 0.05, 0.3)  # after the longest, a connection counts as idle
 THREADS = 3
@@ -166,8 +166,10 @@ def run_programs(tenured, setting, seed, rounds):
 @pytest.mark.timeout(900)
 @pytest.mark.rounds(1, long=10)
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 0), (20, 0), (80, 0), (0, 300), (80, 100)])
-def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds):
-    programs = [os.path.join(release.build(commit), "tenured") for commit in RELEASES]
+def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds, pytestconfig):
+    programs = [os.path.join(release.build(commit), "tenured")
+                for commit in release.to_run(pytestconfig.getoption("rounds"))
+                if release.newest_format(commit) >= FIRST_FORMAT]
     *earlier, (today, stall_s) = (run_programs(program, (round_trip_ms, sync_ms), seed, rounds)
                                   for program in (*programs, "tenured"))
     served = [kind for kind in today if any(not any(ends[kind]) for ends, _ in earlier)]
