@@ -11,6 +11,7 @@ import sys
 import tempfile
 import textwrap
 import time
+import traceback
 
 import pytest
 
@@ -152,6 +153,14 @@ def seconds(rounds):
     return rounds
 
 
+def headline(failure: pytest.ExceptionInfo) -> str:
+    """The text of a `check` names either the failure or the expectation, so its source follows."""
+    text, frames = failure.exconly().splitlines()[0], traceback.extract_tb(failure.tb)
+    if len(frames) > 1 and frames[-1].name == "check":
+        return f"{text} [failed: {frames[-2].line}]"
+    return text
+
+
 def run_case(item, verdict):
     """In the case's own process: writes why it did not pass, and returns the exit code."""
     # A full collection would copy every page of pytest's objects while all threads wait. On a busy
@@ -173,7 +182,7 @@ def run_case(item, verdict):
     except BaseException:
         failure = pytest.ExceptionInfo.from_current()
         failure.traceback = failure.traceback[1:]
-        verdict.write(f"{failure.exconly().splitlines()[0]}\n\n{failure.getrepr(style='short')}")
+        verdict.write(f"{headline(failure)}\n\n{failure.getrepr(style='short')}")
         return FAILED
     print(f"    {figure or 'done'}")
     return PASSED

@@ -27,6 +27,11 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the compatibility tests build earlier releases
+      # Debian 12's Go is too old for the client, and its Node.js for some Redis libraries.
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", cache: false}
+      - uses: actions/setup-node@v4
+        with: {node-version: 22}
       - run: .ci/run
 
   all:
@@ -46,6 +51,10 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", cache: false}
+      - uses: actions/setup-node@v4
+        with: {node-version: 22}
       - uses: mamba-org/setup-micromamba@v2 # for OpenSSL 4 and the other Pythons
         with: {init-shell: none}
       - name: Run all tests
@@ -70,6 +79,23 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
       - run: scripts/setup --all && tests/python/matrix --tags next
+
+  # The tests' bounds on times. A shared runner may miss one, so a failure holds up no release.
+  bounds:
+    if: contains('schedule workflow_dispatch', github.event_name)
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container: {image: "debian:bookworm", options: --init --privileged}
+    steps:
+      - name: Install git
+        run: |
+          apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", cache: false}
+      - run: scripts/setup --all && tests/bench/run bounds
 
   # The newest gcc, clang and C libraries, with warnings as errors. A failure holds up no release.
   next-c:

@@ -4,7 +4,7 @@
 # usage: test_dev.sh BUILD_DIRECTORY
 set -eu
 tenure=$1/tenure
-[ -x "$1/tenured" ] || { echo "test_dev: skipped, there is no $1/tenured"; exit 77; }
+[ -x "$1/tenured" ] || { echo "test_dev: there is no $1/tenured"; exit 1; }
 folder=$(mktemp -d "${TMPDIR:-/var/tmp}/tenure-dev-XXXXXX")
 dir=$folder/missing/parents//nodes/
 trap '"$tenure" cluster dev --stop --dir "$dir" >/dev/null 2>&1 || true; rm -rf "$folder"' EXIT

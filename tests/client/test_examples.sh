@@ -7,7 +7,7 @@ build=$1
 cc=$2
 shift 2
 page=$(realpath "$(dirname "$0")/../../docs/c.md")
-[ -x "$build/tenured" ] || { echo "test_examples: skipped, there is no $build/tenured"; exit 77; }
+[ -x "$build/tenured" ] || { echo "test_examples: there is no $build/tenured"; exit 1; }
 folder=$(mktemp -d "${TMPDIR:-/var/tmp}/tenure-examples-XXXXXX")
 watch=
 candidates=

@@ -7,13 +7,12 @@ import random
 import shutil
 import sys
 import time
-import warnings
 
 from access_bed import spread
 from clients import HERE, Process, go_program
 from ephemeral_nodes import Sidecar, invite
 from go_toolchain import Unusable
-from harness import check, free_port
+from harness import check, free_port, leave_out
 from holders_bed import HANG_S, tree_under_test
 from proxy import Proxy
 from redis_port import await_port, redis_cluster
@@ -91,7 +90,7 @@ class CallersBed(contextlib.ExitStack):
             self.add("go", [KEEPER] * go_count + [LOCK] * 3,
                      go_program(f"{HERE}/go_driver", "./callers", "callers"), address)
         except Unusable as reason:
-            warnings.warn(f"the Go client takes no part: {reason}")
+            leave_out("the Go client", reason)
 
     def check_processes(self):
         for name, driver in self.drivers.items():
@@ -139,7 +138,7 @@ class CallersBed(contextlib.ExitStack):
                      f"{self.source}/client/node/tenure.mjs", self.token_file,
                      *(f"http://127.0.0.1:{port}" for port in ports))
         else:
-            warnings.warn("Node.js takes no part: `scripts/setup --all` installs it")
+            leave_out("Node.js", "`scripts/setup --node` installs it")
 
     def open_redis(self):
         for node in self.voters:

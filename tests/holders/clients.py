@@ -7,11 +7,10 @@ import select
 import shutil
 import subprocess
 import sys
-import warnings
 
 from holders_bed import HANG_S, HTTP_NAME, HTTP_PORT
 from go_toolchain import Unusable, find_go
-from harness import check
+from harness import check, leave_out
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 KINDS = ("lock", "fair", "semaphore", "quota", "election", "keeper")
@@ -161,7 +160,7 @@ def libraries(bed, address, is_quick):
         try:  # Its locks are always fair, and it has no keeper.
             yield driver("go", KINDS[1:5], go_program(f"{HERE}/go_driver", ".", "driver"))
         except Unusable as reason:
-            warnings.warn(f"the Go client takes no part: {reason}")
+            leave_out("the Go client", reason)
 
 
 def embedded(bed):
@@ -199,7 +198,7 @@ def python_commands(bed, is_quick):
                         "--import", "uwsgi_driver", "--pyargv"]
         return
     if not is_quick:
-        warnings.warn("gevent and uWSGI take no part: `scripts/setup --all` installs them")
+        leave_out("gevent and uWSGI", "`scripts/setup --all` installs them")
     yield "blocking", [sys.executable, script, "blocking"]
 
 
@@ -240,7 +239,7 @@ def node_library(bed, hosts):
     with open(path, encoding="utf-8") as source:
         is_library = "\nexport " in source.read()
     if not shutil.which("node"):
-        warnings.warn("lock.mjs takes no part: `scripts/setup --all` installs Node")
+        leave_out("Node.js", "`scripts/setup --node` installs it")
     elif is_library:
         urls = [f"https://{host}:{HTTP_PORT}" for host in hosts]
         command = ["node", f"{HERE}/driver.mjs", path, bed.token_file, *urls]

@@ -363,12 +363,20 @@ def case_remote_client():
         check(tenure(cluster, local, "count")[0] == 0, "a token on the socket cannot read")
         check("lacks the role take" in tenure(cluster, local, "take", "k", "--ttl", "1s")[1],
               "a token on the socket is not held to its role")
-        checked = check_cancelled(cluster, token_file)
         check_replaced_token(cluster)
+    return "all answers as documented"
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+@pytest.mark.time_bound
+def case_remote_cancelled() -> str:
+    with Cluster(1, with_api=True) as cluster:
+        checked = check_cancelled(cluster, cluster.token_file())
     if not checked:
         check_time(False, "each cancellation took a second or more")
         raise Skip("no cancellation was checked, because each took a second or more")
-    return "all answers as documented"
+    return f"{checked} cancellations checked"
 
 
 SILENT_DNS = """

@@ -11,7 +11,7 @@ import msgpack
 
 from access_bed import Token
 from api import ApiError
-from harness import Cluster, Skip, check, wait_until
+from harness import Cluster, Skip, check, leave_out, wait_until
 from node_reports import metric
 from remote_callers import PATIENT_MS, TTL_MS, Client, tenure
 
@@ -62,6 +62,8 @@ def other_clients(node, token_file):
         "curl": ["-v", "--cacert", token_file, f"https://localhost:{node.api_port}/"],
     }
     installed = [name for name in commands if shutil.which(name)]
+    for name in commands.keys() - installed:
+        leave_out(name, "it is not installed")
     for name in installed:
         done = subprocess.run([name, *commands[name]], capture_output=True, timeout=120,
                               stdin=subprocess.DEVNULL, check=False)

@@ -42,6 +42,15 @@ class Skip(unittest.SkipTest):
     """The case cannot run here, and why."""
 
 
+def leave_out(part: str, reason: object) -> None:
+    """For a case that goes on without one of its clients. scripts/check counts that as a skip."""
+    print(f"    without {part}: {reason}")
+    if path := os.environ.get("TENURE_STEPS"):
+        case = "".join(os.environ.get("PYTEST_CURRENT_TEST", "case").split()[:-1])
+        with open(path, "a", encoding="utf-8") as steps:
+            print("skipped", case or "case", f"without {part}:", *str(reason).split(), file=steps)
+
+
 def leave_on_sigterm():
     """Ends the program in order when SIGTERM comes, as it does to a test that hangs: the nodes must
     not outlive it. `timeout` sends two, and the second must not end what the first has begun."""

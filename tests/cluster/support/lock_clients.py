@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 
-from harness import Skip, check
+from harness import Skip, check, leave_out
 from redis_port import Error, install
 
 FOLDER = pathlib.Path(__file__).resolve().with_name("redis_clients")
@@ -131,14 +131,14 @@ def command_of(name):
 
 
 def available(names=NAMES):
-    """Those that run on this machine; it prints why the others do not."""
+    """Those that run on this machine; it reports why the others do not."""
     found = []
     for name in names:
         try:
             command_of(name)
             found.append(name)
         except Skip as reason:
-            print(f"    without {name}: {reason}")
+            leave_out(name, reason)
     if not found:
         raise Skip("no client runs here")
     return found

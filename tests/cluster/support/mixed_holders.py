@@ -4,11 +4,10 @@ import itertools
 import os
 import sys
 import time
-import warnings
 from collections.abc import Iterator
 
 from go_toolchain import Unusable
-from harness import Node, check, wait_until
+from harness import Node, check, leave_out, wait_until
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../holders"))
 from clients import HERE, Driver, Process, Program, command_line, go_program  # noqa: E402 the path
@@ -56,7 +55,7 @@ class MixedHolders(contextlib.ExitStack):
         try:
             yield self.go_client(f"go-{place}", address)
         except Unusable as reason:
-            warnings.warn(f"the Go client takes no part: {reason}")
+            leave_out("the Go client", reason)
 
     def go_client(self, name: str, address: str) -> Driver:
         command = [go_program(f"{HERE}/go_driver", ".", "driver"), "-apart", address]

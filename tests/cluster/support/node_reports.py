@@ -1,8 +1,13 @@
 """What a node reports: its metrics, its view of the members, and the findings of `doctor`."""
+import contextlib
+import os
+import pathlib
 import time
 from typing import Any
 
 from harness import Cluster, Node, Skip, wait_until
+
+STALL_S = 0.3  # the shortest that a node reports as starvation
 
 
 def states(node):
@@ -35,10 +40,23 @@ def metric(node, name):
         return api.result("metrics")["fields"][f"tenure_{name}"]
 
 
+def longest_wait_s() -> float:
+    """The most that a node of this case has waited for a processor, by the kernel's counters. The
+    nodes of the manual are not its children, so their environment tells whose they are."""
+    mark = f"PYTEST_CURRENT_TEST={os.environ.get('PYTEST_CURRENT_TEST')}".encode()
+    waits_ns = [0]
+    for folder in pathlib.Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if ((folder / "comm").read_text() == "tenured\n" and
+                    mark in (folder / "environ").read_bytes().split(b"\0")):
+                waits_ns.append(int((folder / "schedstat").read_text().split()[1]))
+    return max(waits_ns) / 1e9
+
+
 def skip_if_starved(said: str) -> None:
     """For a case that needs a healthy cluster. `said` is the output of `doctor`, which reports for
-    an hour that a busy machine has starved the node."""
-    if "This node repeatedly stood still" in said:
+    an hour that a busy machine has starved the node. It may be wrong, so the kernel must agree."""
+    if "This node repeatedly stood still" in said and longest_wait_s() >= STALL_S:
         raise Skip("this machine has starved a node, so `doctor` cannot find it healthy")
 
 

@@ -1,0 +1,41 @@
+"""Which skips fail a run of scripts/check."""
+import pathlib
+import subprocess
+
+import pytest
+
+from harness import leave_out
+
+pytestmark = [pytest.mark.pure, pytest.mark.quick]
+SUMMARY = pathlib.Path(__file__).parents[1] / "summary"
+JUNIT = """<testsuites><testsuite><testcase classname="go" name="case_client">
+<skipped type="pytest.{kind}" message="{reason}"/></testcase></testsuite></testsuites>"""
+
+
+def last_line(path, *options):
+    done = subprocess.run([SUMMARY, *options, path], capture_output=True, text=True, check=False)
+    assert (done.returncode == 0) == (" 0 failed" in done.stdout), done
+    return done.stdout.splitlines()[-1]
+
+
+@pytest.mark.parametrize("kind, reason, failing", [
+    ("skip", "go needs Go 1.21 or later", ("ci", "all")),
+    ("skip", "there is no image of Debian", ("ci", "all")),
+    ("skip", "no uvicorn; `scripts/setup --all` installs it", ("all",)),
+    ("skip", "the machine is too busy: the candidate has not fallen behind", ()),
+    ("xfail", "it raises", ())])
+def test_only_a_listed_skip_passes_a_strict_run(tmp_path, kind, reason, failing):
+    path = tmp_path / "step.xml"
+    path.write_text(JUNIT.format(kind=kind, reason=reason))
+    assert last_line(path) == "0 passed, 0 failed, 1 skipped"
+    for scope in ("ci", "all"):
+        failed = int(scope in failing)
+        assert last_line(path, "--strict", scope) == (
+            f"0 passed, {failed} failed, {1 - failed} skipped")
+
+
+def test_a_client_that_was_left_out_is_a_skip(tmp_path, monkeypatch):
+    monkeypatch.setenv("TENURE_STEPS", str(tmp_path / "steps"))
+    leave_out("the Go client", "go needs\nGo 1.21 or later")
+    assert last_line(tmp_path / "steps") == "0 passed, 0 failed, 1 skipped"
+    assert last_line(tmp_path / "steps", "--strict", "ci") == "0 passed, 1 failed, 0 skipped"
