@@ -3,6 +3,8 @@
  * libmicrohttpd 1.0.1 must not see a query. If a request has no header and nearly fills the
  * connection's memory, that release takes the last argument for a header, and crashes. It also
  * empties a value that has a stray '%'. So the query is hidden until the headers have arrived. */
+#include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "node/api/http/http_internal.h"
@@ -69,11 +71,22 @@ static bool add_stand_in(struct MHD_Connection *connection, const char *target)
            MHD_YES;
 }
 
-/* Decodes a name or value of a query in place. Returns its length, since it may contain a NUL. */
+/* Decodes a name or value of a query in place. Returns its length, since it may contain a NUL. A
+ * stray '%' stands for itself; the releases of libmicrohttpd differ in what may follow it. */
 static size_t decode(char *text)
 {
-    for (char *plus = strchr(text, '+'); plus != NULL; plus = strchr(plus, '+')) {
-        *plus = ' ';
+    size_t len = 0;
+    for (const char *at = text; *at != '\0'; at++) {
+        char next = *at;
+        if (next == '+') {
+            next = ' ';
+        } else if (next == '%' && isxdigit((uint8_t)at[1]) && isxdigit((uint8_t)at[2])) {
+            const char digits[] = {at[1], at[2], '\0'};
+            next = (char)strtoul(digits, NULL, 16);
+            at += 2;
+        }
+        text[len++] = next;
     }
-    return MHD_http_unescape(text);
+    text[len] = '\0';
+    return len;
 }

@@ -107,7 +107,7 @@ def case_http_query() -> None:
     with Cluster(1, options=HTTP) as cluster, cluster.nodes[0].api() as local:
         with HttpApi(cluster.nodes[0], cluster.token_file(), tls=False) as api:
             for text, key in (("a+b%2Bc", "a b+c"), ("50%", "50%"), ("%zz%41", "%zzA"),
-                              ("a=b?c%26", "a=b?c&"), ("%C3%BC", "ü")):
+                              ("a=b?c%26", "a=b?c&"), ("%C3%BC", "ü"), ("%%41%4%41", "%A%4A")):
                 token = local.take(key, owner="a", ttl_ms=60_000)["token"]
                 reply = api.ask("GET", f"owner?k%65y={text}&")
                 check(f'"token":"{token}"'.encode() in reply.body,
