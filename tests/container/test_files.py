@@ -13,7 +13,7 @@ def services_of(*paths):
     try:
         import yaml
     except ImportError as error:
-        raise Skip("no PyYAML; `scripts/setup --all` installs it") from error
+        raise Skip("no PyYAML; `scripts/setup` installs it") from error
     services = {}
     for path in paths:
         for name, service in yaml.safe_load(path.read_text(encoding="utf-8"))["services"].items():

@@ -1,6 +1,7 @@
 """A full btrfs volume, where by default even overwriting a file needs free space."""
 import contextlib
 import os
+import shutil
 import subprocess
 import time
 
@@ -16,9 +17,11 @@ def btrfs_volume(node):
     image, volume = os.path.join(node.folder, "image"), node.data
     with open(image, "wb") as file:
         file.truncate(256 << 20)
+    if not shutil.which("mkfs.btrfs"):
+        raise Skip("no mkfs.btrfs; `scripts/setup --all` installs it")
     make = f"mkfs.btrfs -q {image} && mount -o loop {image} {volume}"
     if subprocess.run(make, shell=True, capture_output=True, check=False).returncode != 0:
-        raise Skip("needs root, btrfs in the kernel, and mkfs.btrfs from `scripts/setup --all`")
+        raise Skip("needs root, and btrfs in the kernel")
     node.data = os.path.join(volume, "data")
     try:
         yield volume

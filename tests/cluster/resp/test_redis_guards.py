@@ -291,7 +291,7 @@ def check_many_handshakes(node, trusting):
 def case_redis_tls(rounds):
     """TLS 1.2 and 1.3, redis-cli, and a renewed certificate."""
     if not shutil.which("redis-cli"):
-        raise Skip("no redis-cli; `scripts/setup --all` installs it")
+        raise Skip("no redis-cli; `scripts/setup` installs it")
     for _ in range(rounds):
         with redis_cluster(1, ready=False) as cluster:
             node = cluster.nodes[0]

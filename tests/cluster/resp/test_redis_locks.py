@@ -259,7 +259,7 @@ def case_redis_py(rounds):
     try:
         modules = [importlib.import_module(name) for name in ("redis", "redis.asyncio")]
     except ImportError as error:
-        raise Skip(f"no redis-py ({error}); `scripts/setup --all` installs it") from error
+        raise Skip(f"no redis-py ({error}); `scripts/setup` installs it") from error
     lost = "LockNotOwnedError"
     wanted = [True, False, True, False, True, True, 15, True, 2, True, 10, None, True, True,
               lost, lost, lost, None, False, None]
