@@ -20,8 +20,8 @@ CAUSES = {
               "shared cores. Redis syncs once, and has no failover.",
     "Reads": "**Reads.** A majority must confirm a linearizable read. Redis answers from the "
              "primary's memory, even if another has replaced it.",
-    "Lone owner": "**One voter's reads.** A read of a lease takes about twice the instructions of "
-                  "Redis's `GET`.",
+    "Lone owner": "**One voter's reads.** A read costs the node more processor time than `GET` "
+                  "costs Redis. Its reply is a whole lease, with its token and the time left.",
     "Python": "**Python's threads.** The interpreter runs one thread at a time, and the nodes "
               "compete with it for the cores. So calls reach the leader a few at a time, and few "
               "share an entry of the log. Three nodes then need more processor time for a call "
