@@ -146,6 +146,5 @@ def of_a_sidecar(programs: str) -> dict[str, float]:
             wait_until(lambda: len(lines_of(sidecar, "link_up")) >= 3, "it has its links", HANG_S)
             sidecar.wait_seated()  # Only now, since each question would count.
             starts.append(counter.read())
-        counter.measure_idle()
         return {"sidecar's start": statistics.median(starts),
                 "sidecar's take": per_call(counter, "take", 1)}
