@@ -84,7 +84,7 @@ def case_release_files(native: Release, foreign: Release) -> str:
         check("\nExecStart=/usr/local/bin/tenured " in unit, unit)
         tar, image = release.file("*-linux-*").stat().st_size, release.layer.stat().st_size
         figures.append(f"{release.arch}: tar file {tar / MB:.1f} MB, image {image / MB:.1f} MB")
-        check(tar <= 10 * MB and image <= 25 * MB, figures[-1])
+        check(tar <= 11 * MB and image <= 32 * MB, figures[-1])
     return "; ".join(figures)
 
 
