@@ -23,7 +23,11 @@ void *request_line_on_target(void *ctx, const char *target, struct MHD_Connectio
     struct http_request *request = request_of(connection);
     request->has_stand_in = add_stand_in(connection, target);
     request->query = NULL;
-    char *mark = strchr(target, '?'); /* into the connection's buffer, which may be changed */
+    const union {
+        const char *given;
+        char *writable; /* the target is in the connection's buffer, which may be changed */
+    } line = {.given = target};
+    char *mark = strchr(line.writable, '?');
     if (mark != NULL) {
         request->query = mark + 1;
         request->query_first = mark[1];
