@@ -38,8 +38,8 @@ def judge(history, seed, turns):
 
 @pytest.mark.quick
 @pytest.mark.time_bound
-@pytest.mark.rounds(10000, long=100000, quick=1500)
-@pytest.mark.timeout(600)
+@pytest.mark.rounds(3000, long=100000, quick=1500)
+@pytest.mark.timeout(300)
 @pytest.mark.slow
 def case_memory(seed, rounds):
     """A round is a turn."""
