@@ -10,6 +10,7 @@ ROOT = HERE.parents[1]
 CLAIMED = re.findall(r"Python :: (3\.\d+)", (ROOT / "client/python/pyproject.toml").read_text())
 NEXT = f"3.{int(CLAIMED[-1].split('.')[1]) + 1}"
 WITHOUT_GIL = "3.14t"
+EXTREMES = [CLAIMED[0], CLAIMED[-1], WITHOUT_GIL]
 FOR_FRAMEWORKS = "3.14"  # the newest for which all of them have wheels
 
 PYTEST = ("pytest", "pytest-timeout", "pytest-xdist", "msgpack")
@@ -36,16 +37,22 @@ def pytest(session, packages, *arguments, is_pinned=True):
                 "--junitxml", f"{reports}/matrix-{session.name}.xml", *arguments, *session.posargs)
 
 
-@nox.session(python=[CLAIMED[0], CLAIMED[-1], WITHOUT_GIL], tags=["ci"])
+@nox.session(python=EXTREMES, tags=["ci"])
 def interpreter(session):
     """The client's tests that depend on the interpreter."""
     pytest(session, CLIENT, *(f"client/python/tests/test_{name}.py" for name in BY_INTERPRETER))
 
 
-@nox.session(python=[*CLAIMED, WITHOUT_GIL], tags=["all"])
+@nox.session(python=EXTREMES, tags=["all"])
 def client(session):
     """All tests of the client."""
     pytest(session, CLIENT, "client/python/tests")
+
+
+@nox.session(python=CLAIMED[1:-1], tags=["release"])
+def client_between(session):
+    """The same on each version between the oldest and the newest."""
+    client(session)
 
 
 @nox.session(python=FOR_FRAMEWORKS, tags=["all"])
