@@ -19,7 +19,7 @@ from harness import Skip, leave_on_sigterm
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 LABELS = ("pure", "real", "engine")
-PASSED, FAILED, SKIPPED, XFAILED = 0, 1, 77, 78
+PASSED, FAILED, SKIPPED, XFAILED = 76, 1, 77, 78  # not 0, with which a case could leave halfway
 CLEAN_UP_S = 20
 PR_SET_PDEATHSIG = 1
 

@@ -39,3 +39,15 @@ def test_a_client_that_was_left_out_is_a_skip(tmp_path, monkeypatch):
     leave_out("the Go client", "go needs\nGo 1.21 or later")
     assert last_line(tmp_path / "steps") == "0 passed, 0 failed, 1 skipped"
     assert last_line(tmp_path / "steps", "--strict", "ci") == "0 passed, 1 failed, 0 skipped"
+
+
+@pytest.mark.parametrize("output, printed", [
+    ("[ RUN      ] a\n[       OK ] a\nno zsh", ["skipped: step unit: no zsh", "1 passed"]),
+    ("[ RUN      ] a\nno zsh\n[  SKIPPED ] a", ["skipped: step unit a: no zsh", "0 passed"])])
+def test_a_program_that_skips_a_part_says_why(tmp_path, output, printed):
+    path = tmp_path / "step.xml"
+    path.write_text(f"""<testsuite><testcase name="unit" status="notrun">
+        <skipped message="SKIP_RETURN_CODE=77"/><system-out>{output}</system-out>
+        </testcase></testsuite>""")
+    said = subprocess.run([SUMMARY, path], capture_output=True, text=True, check=True).stdout
+    assert said == "\n".join(printed) + ", 0 failed, 1 skipped\n"
