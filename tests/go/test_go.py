@@ -14,7 +14,7 @@ import time
 import pytest
 
 from go_toolchain import Unusable, find_go
-from harness import Cluster, Skip, check, check_time, wait_until
+from harness import Cluster, Skip, check, check_time, leave_out, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "client" / "go"
@@ -50,6 +50,9 @@ def go_test(package, *options):
                 subprocess.run(["tenure", "cluster", "dev", "--stop", "--dir", left], check=False)
     for took, bound, what in re.findall(r"TIME (\S+) (\S+) (.*)", output):
         check_time(float(took) <= float(bound), f"{what}: {took} s, above {bound} s")
+    for name in re.findall(r"--- SKIP: (\S+)", output):  # The outages have a case of their own.
+        if not ("-short" in options and name.startswith("TestOutage")):
+            leave_out(name, "it has skipped itself")
     passed = output.count("--- PASS")
     check(passed > 0, f"no test has run:\n{output}")
     return "; ".join([f"{passed} passed", *re.findall(r"\d+ holders in .*", output)])

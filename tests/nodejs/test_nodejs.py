@@ -78,7 +78,10 @@ def case_nodejs_programs(name):
 
 def case_nodejs_units():
     needs("node")
-    subprocess.run(["node", ROOT / "tests/nodejs/units.mjs"], check=True, timeout=60)
+    done = subprocess.run(["node", "--test-reporter=tap", ROOT / "tests/nodejs/units.mjs"],
+                          stdout=subprocess.PIPE, text=True, check=False, timeout=60)
+    check(done.returncode == 0 and "\n# skipped 0\n" in done.stdout
+          and "\n# pass 0\n" not in done.stdout, f"not all have passed:\n{done.stdout}")
 
 
 def case_nodejs_burst():

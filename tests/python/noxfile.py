@@ -30,6 +30,8 @@ nox.options.error_on_missing_interpreters = True
 def pytest(session, packages, *arguments, is_pinned=True):
     pins = ("--constraint", str(HERE / "constraints.txt")) if is_pinned else ("--refresh",)
     session.install(*pins, *PYTEST, *packages)
+    if packages == CLIENT:  # Their tests would skip, which is allowed only for Debian's Python.
+        session.run("python", "-c", "import blockbuster, nest_asyncio")
     session.chdir(ROOT)
     reports = os.environ.get("TENURE_REPORTS", session.cache_dir)  # scripts/check counts them
     session.run("python", "-m", "pytest", "-q", "-n", str(2 * os.cpu_count()), "--rounds", "quick",

@@ -20,8 +20,11 @@ def btrfs_volume(node):
     if not shutil.which("mkfs.btrfs"):
         raise Skip("no mkfs.btrfs; `scripts/setup --all` installs it")
     make = f"mkfs.btrfs -q {image} && mount -o loop {image} {volume}"
-    if subprocess.run(make, shell=True, capture_output=True, check=False).returncode != 0:
-        raise Skip("needs root, and btrfs in the kernel")
+    made = subprocess.run(make, shell=True, capture_output=True, text=True, check=False)
+    with open("/proc/filesystems", encoding="utf-8") as known:  # the mount has loaded the module
+        if os.geteuid() != 0 or "btrfs" not in known.read():
+            raise Skip("needs root, and btrfs in the kernel")
+    check(made.returncode == 0, f"no volume: {made.stderr}")
     node.data = os.path.join(volume, "data")
     try:
         yield volume

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from harness import Cluster, Skip, check, free_port, wait_until
+from harness import Cluster, Skip, check, free_port, leave_out, wait_until
 from node_start import Place, expect_refusal, run_node
 
 DATA_LEN_MAX = 888
@@ -104,6 +104,7 @@ def case_late_address():
         raise Skip("needs root, to make a network namespace")
     play_late_address("10.77.0.1", "10.77.0.1")
     if not (socket.has_ipv6 and os.path.exists("/proc/net/if_inet6")):
-        return "IPv4; this kernel has no IPv6"
+        leave_out("IPv6", "this kernel has no IPv6")
+        return "IPv4"
     play_late_address("fd00::1", "[fd00::1]")
     return "IPv4 and IPv6"

@@ -7,6 +7,7 @@ command that runs on that host. It needs root, and skips the case where it can't
 import contextlib
 import ctypes
 import os
+import re
 import shutil
 import subprocess
 
@@ -98,8 +99,9 @@ class Network:
                       *(f"filter add dev {device} parent 1: u32 match ip dst {address} flowid 1:1"
                         for address in addresses)):
             done = subprocess.run([*on, "tc", *words.split()], capture_output=True, check=False)
-            if done.returncode != 0:
+            if re.search(rb"qdisc (kind is unknown|not found)|classifier not found", done.stderr):
                 raise Skip("this kernel can't limit the rate of a link")
+            check(done.returncode == 0, f"tc {words}: {done.stderr}")
 
     def heal(self):
         for host in range(self.count):

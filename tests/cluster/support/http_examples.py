@@ -53,7 +53,7 @@ class Example:
 def needs(*programs):
     for program in programs:
         if not shutil.which(program):
-            raise Skip(f"{program} is not installed: scripts/setup --all")
+            raise Skip(f"{program} is not installed")
 
 
 @contextlib.contextmanager

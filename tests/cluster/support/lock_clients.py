@@ -58,13 +58,13 @@ def go_program(age):
 def need(*programs):
     for program in programs:
         if not shutil.which(program):
-            raise Skip(f"no {program}; `scripts/setup --all` installs it")
+            raise Skip(f"{program} is not installed")
 
 
 @functools.cache
 def python_with_libraries():
     if not importlib.util.find_spec("ensurepip"):
-        raise Skip("Python has no venv; `scripts/setup --all` installs it")
+        raise Skip("Python has no venv; `scripts/setup --ci` installs it")
     pip = ["venv/bin/python", "-m", "pip", "install", "--no-deps", "-r", "requirements.txt"]
     return install("python", ([], [sys.executable, "-m", "venv", "--clear", "venv"]),
                    ([FOLDER / "requirements.txt"], pip)) / "venv/bin/python"

@@ -10,7 +10,7 @@ import socket
 import subprocess
 import tempfile
 
-from harness import Cluster, Skip, check, free_port, wait_until
+from harness import Cluster, Skip, check, free_port, leave_out, wait_until
 
 BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
 REDIS_SERVER = str(BUILD / "servers/usr/bin/redis-server")
@@ -150,6 +150,7 @@ def current_server():
         if int(version_of(server).split(".")[0]) >= 8:
             return server
     if not shutil.which("micromamba"):
+        leave_out("Redis 8", "there is no micromamba")
         return REDIS_SERVER
     create = ["micromamba", "create", "--yes", "--prefix", "./prefix", "--override-channels",
               "--channel", "conda-forge", CURRENT_REDIS]

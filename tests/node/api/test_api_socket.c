@@ -144,8 +144,8 @@ UNIT_WITH(test_api_socket__x5_leaves_other_files_alone, setup, teardown)
 UNIT_WITH(test_api_socket__x5_leaves_the_socket_of_another_user_alone, setup, teardown)
 {
     if (geteuid() != 0) {
-        print_message("skipped: only root can give a file to another user\n");
-        return;
+        print_message("only root can give a file to another user\n");
+        skip();
     }
     (void)foreign_socket(true);
     assert_int_equal(lchown(bed.path, 12345, 12345), 0);

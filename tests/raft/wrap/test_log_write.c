@@ -1,6 +1,7 @@
 /* Writes of libraft's log, in the two ways that they take. */
 #include <errno.h>
 #include <fcntl.h>
+#include <liburing.h>
 #include <linux/aio_abi.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -114,16 +115,17 @@ static void tear_down(struct fixture *fixture)
 /* Skipped where the kernel has no io_uring for us. */
 UNIT(test_log_write__tells_the_event_file_when_it_is_done)
 {
+    struct io_uring ring;
+    if (io_uring_queue_init(1, &ring, 0) != 0) {
+        print_message("no io_uring here\n");
+        skip();
+    }
+    io_uring_queue_exit(&ring);
     struct fixture fixture;
     set_up(&fixture);
     make_context(&fixture, FILE_LEN);
     for (int i = 0; i < 3; i++) {
-        int code = begin(&fixture);
-        if (i == 0 && code == -EAGAIN) {
-            tear_down(&fixture);
-            skip();
-        }
-        assert_int_equal(code, 0);
+        assert_int_equal(begin(&fixture), 0);
         struct pollfd told = {.fd = fixture.event_fd, .events = POLLIN};
         assert_int_equal(poll(&told, 1, 10000), 1);
         uint64_t count = 0;
