@@ -15,7 +15,7 @@ import pytest
 
 from console import ROOT
 from harness import Skip, check, wait_until
-from lock_clients import NAMES, WRAPPERS, LockClient, available
+from lock_clients import NAMES, WRAPPERS, LockClient, available, go_program
 from lock_replays import compare_replays
 from manual_pages import follow_tour
 from redis_port import Error, Wire, await_port, is_error, redis_cluster, redis_server
@@ -250,3 +250,11 @@ def case_manual_redis():
         tokens = [int(subprocess.check_output([sys.executable, "-c", program])) for _ in range(2)]
     check(tokens[0] < tokens[1], f"tokens {tokens}")
     return f"{count} commands and one program"
+
+
+@pytest.mark.pure
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("age", ["older", "newer"])
+def case_redis_clients_compile(age):
+    """Fills Go's cache. Otherwise each real test that needs these clients compiles them at once."""
+    go_program(age)
