@@ -104,6 +104,8 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("quick")
         if item.get_closest_marker("quick") and item.path.parent.name in ("go", "holders"):
             item.add_marker("slow")
+        if item.path.parent.name == "holders":
+            item.add_marker("own_core")
         if choice not in ("quick", "short"):
             item.add_marker(pytest.mark.timeout(0), append=False)
     if choice != "long":

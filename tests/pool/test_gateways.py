@@ -36,6 +36,7 @@ def judge(history, seed, turns):
     return f"seed {seed}"
 
 
+@pytest.mark.own_core
 @pytest.mark.quick
 @pytest.mark.time_bound
 @pytest.mark.rounds(3000, long=100000, quick=1500)
@@ -56,6 +57,7 @@ def case_docker(seed, seconds, pytestconfig):
     return judge(run(DockerEngine(), DOCKER, seed, seconds=seconds, sabotage=sabotage), seed, 1)
 
 
+@pytest.mark.own_core
 @pytest.mark.rounds(10000)
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("safeguard", SAFEGUARDS)

@@ -12,6 +12,7 @@ LOCKS = 5000
 TTL_S = 10
 
 
+@pytest.mark.own_core  # A renewal that stalls gets a further thread.
 @pytest.mark.time_bound
 def case_many_locks() -> str:
     lost: list[tenure.LockLease] = []

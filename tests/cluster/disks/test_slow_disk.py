@@ -4,6 +4,8 @@ import pathlib
 import subprocess
 import time
 
+import pytest
+
 from disk_faults import prepare_disks, slow_disks
 from harness import Cluster, Node, check, wait_until
 from volumes import BYTES_PER_NODE, LoopDisk, paused
@@ -11,6 +13,7 @@ from volumes import BYTES_PER_NODE, LoopDisk, paused
 LEASE = {"owner": "a", "ttl_ms": 600_000}
 
 
+@pytest.mark.own_core
 def case_slow_follower_reads() -> str:
     """A follower with syncs of 600 ms falls behind under load. Its reads see each write."""
     with Cluster() as cluster:

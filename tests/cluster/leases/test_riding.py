@@ -16,6 +16,7 @@ from renewal_load import LEASES, RENEW_S, TTL_MS, Keeper
 RENEWAL_S_MAX = 0.99 * TTL_MS / 1000 - RENEW_S
 
 
+@pytest.mark.own_core
 @pytest.mark.time_bound
 @pytest.mark.rounds(4, long=20)
 @pytest.mark.timeout(180)
@@ -211,6 +212,7 @@ def catch_up(leader, follower):
     return time.monotonic() - began_s
 
 
+@pytest.mark.own_core
 @pytest.mark.rounds(30, long=500)
 def case_link_reset(rounds):
     """The link between a follower and its leader is reset: no new term, no failed request."""

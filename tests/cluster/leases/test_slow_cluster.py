@@ -75,6 +75,7 @@ def case_sick_node(name):
     return f"longest time without a grant {gap_s:.2f} s"
 
 
+@pytest.mark.own_core
 @pytest.mark.parametrize("pause_ms", [500, 750, 1500])
 def case_throttled_quorum(pause_ms):
     """One voter is down, and the others run for only 50 ms at a time, as under a CPU limit."""
@@ -104,6 +105,7 @@ def case_throttled_forwards():
                 time.sleep(max(0, end_s - time.monotonic()))
 
 
+@pytest.mark.own_core
 def case_throttled_in_turns():
     """The two voters never run at the same time."""
     with Cluster(with_api=True) as cluster:

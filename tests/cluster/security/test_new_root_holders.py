@@ -131,6 +131,7 @@ def run(cluster, node, *words):
     return reply
 
 
+@pytest.mark.own_core
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("connections", ["cut", "kept"])
 def case_holders_outlast_a_new_root(connections):
