@@ -22,8 +22,8 @@
 /* The lease's deadline is checked this many times in each TTL, or more often if LOOK_MS_MAX
  * requires it. The lease is renewed three times in each TTL. */
 #define LOOK_PARTS 12u
-/* The longest time between two checks of the lease's deadline. Polling is needed because a teardown
- * marker sends no events. */
+/* The longest time between two checks of the lease's deadline. Polling is needed because a renewal
+ * sends no event, and a teardown marker sends none at all. */
 #define LOOK_MS_MAX 500u
 
 struct child_run {
@@ -44,7 +44,7 @@ static bool launch(struct child_run *run);
 static void poll_child(struct child_run *run);
 static void pass_signal(struct child_run *run, int number);
 static void collect(struct child_run *run);
-static int look_interval_ms(const struct run_plan *plan);
+static int look_interval_ms(const struct child_run *run);
 static void look_at_lease(struct child_run *run);
 
 uint64_t ahead_ns_of(uint64_t ttl_ms)
@@ -107,7 +107,7 @@ static bool launch(struct child_run *run)
     do {
         look_at_lease(run);
     } while (!run->lost && tenure_now_ns() < end_ns &&
-             !watchdog_await_watch(&run->watchdog, look_interval_ms(plan)));
+             !watchdog_await_watch(&run->watchdog, look_interval_ms(run)));
     look_at_lease(run);
     if (run->lost) {
         child_close_gate(&run->child);
@@ -127,7 +127,7 @@ static void poll_child(struct child_run *run)
 {
     struct pollfd files[] = {{.fd = run->child.signal_fd, .events = POLLIN},
                              {.fd = run->plan->news_fd, .events = POLLIN}};
-    (void)poll(files, 2, look_interval_ms(run->plan));
+    (void)poll(files, 2, look_interval_ms(run));
     if (files[1].revents != 0) {
         uint64_t count = 0;
         (void)!read(run->plan->news_fd, &count, sizeof count);
@@ -185,10 +185,19 @@ static void collect(struct child_run *run)
     }
 }
 
-static int look_interval_ms(const struct run_plan *plan)
+/* Returns the time until the next check of the lease. The watchdog learns of a renewal only through
+ * such a check, so this process waits at most half the time until the watchdog's next signal. */
+static int look_interval_ms(const struct child_run *run)
 {
-    uint64_t part_ms = plan->ttl_ms / LOOK_PARTS;
-    return part_ms < LOOK_MS_MAX ? (int)part_ms + 1 : (int)LOOK_MS_MAX;
+    uint64_t now_ns = tenure_now_ns();
+    uint64_t term_ns = run->until_ns - ahead_ns_of(run->plan->ttl_ms);
+    uint64_t signal_ns = now_ns < term_ns ? term_ns : run->until_ns;
+    uint64_t wait_ms = run->plan->ttl_ms / LOOK_PARTS;
+    if (now_ns < signal_ns) {
+        uint64_t half_ms = (signal_ns - now_ns) / 2 / NS_PER_MS;
+        wait_ms = half_ms < wait_ms ? half_ms : wait_ms;
+    }
+    return wait_ms < LOOK_MS_MAX ? (int)wait_ms + 1 : (int)LOOK_MS_MAX;
 }
 
 static void look_at_lease(struct child_run *run)

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from harness import Cluster, check, check_time, wait_until
+from harness import Cluster, Skip, check, check_time, wait_until
 from held_commands import WAITS, Queues, leave, run
 from node_reports import metric
 
@@ -128,3 +128,24 @@ def case_hold_old_grant(verb, options):
         queues.node.resume()
         check(held.line().startswith("in "), "the command did not run")
         leave(held)
+
+
+@pytest.mark.own_core
+@pytest.mark.parametrize("verb", ["hold", "elect", "teardown"])
+def case_hold_late_renewal(verb):
+    """A renewal that succeeds shortly before SIGTERM is due lets the command run on."""
+    with one_node() as queues, queues.node.api() as api:
+        held = queues.enter("k", "--ttl", "6s", verb=verb)
+        # SIGTERM comes a sixth of the TTL before the holder's deadline, which is 1 % early.
+        due_s = time.monotonic() + api.owner_of("k")["ms_left"] / 1000 - 1.06
+        queues.node.pause()
+        time.sleep(max(0, due_s - 0.45 - time.monotonic()))
+        held.process.send_signal(signal.SIGWINCH)  # Any signal makes it check its lease.
+        time.sleep(0.05)
+        queues.node.resume()
+        wait_until(lambda: (api.owner_of("k") or {"ms_left": 0})["ms_left"] > 2000, "it renews")
+        if time.monotonic() > due_s - 0.15:
+            raise Skip("the machine is too busy to renew in time")
+        time.sleep(1)
+        output, errors = held.process.communicate("\n", timeout=20)
+        check(held.process.returncode == 0 and not output, f"the command was stopped: {errors}")

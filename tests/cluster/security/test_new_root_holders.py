@@ -174,6 +174,7 @@ def case_holders_outlast_a_new_root(connections):
         if connections == "cut":
             check_shut_out(remote, voter)
         os.replace(new.path, old.path)
+        gap = f"a gap of {GAP_S + time.monotonic() - arrival_s:.1f} s"
         change(voter, "revoke_token", value=old.id)
         for invitation in old_invitations:
             run(cluster, voter, "cluster", "revoke", invitation["invite_id"])
@@ -186,6 +187,6 @@ def case_holders_outlast_a_new_root(connections):
             time.sleep(0.1)
         lost = {hold for place in places for hold in place.doubted()}
         lost.update(hold for hold in holds if hold.token not in left_s)
-        check(not lost, f"lost: {sorted((hold.key, hold.loss) for hold in lost)}")
+        check(not lost, f"lost in {gap}: {sorted((hold.key, hold.loss) for hold in lost)}")
     names = ", ".join(client.name for client in remote.clients)
-    return f"{len(holds)} leases of {names} kept; the least time left was {least_s:.1f} s"
+    return f"{len(holds)} leases of {names} kept in {gap}, with at least {least_s:.1f} s left"
