@@ -18,6 +18,7 @@ static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t de
 static void link_close(void *ctx, int conn, bool ours);
 static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns);
 static bool read_link(struct remote *remote, struct remote_link *link);
+static bool stays_leaderless(const struct remote_link *link);
 static void send_probe(struct remote_link *link);
 static void note_silence(struct remote_link *link);
 static uint64_t probe_due_ns(const struct remote_link *link);
@@ -157,6 +158,7 @@ static bool read_link(struct remote *remote, struct remote_link *link)
         conn->hello.answered = false;
         link->round_trip_ns = min_u64(link->round_trip_ns, conn->hello.round_trip_ns);
         remote_note_leader(remote, link, conn->has_leader);
+        link->wants_leader = !link->has_calls && stays_leaderless(link);
     }
     if (conn->close.answered && conn->close.status == STATUS_OK) {
         remote_lock(remote);
@@ -166,6 +168,12 @@ static bool read_link(struct remote *remote, struct remote_link *link)
     }
     conn->close.answered = false;
     return got;
+}
+
+static bool stays_leaderless(const struct remote_link *link)
+{
+    return link->leaderless_ns != 0 && !link->conn->has_leader &&
+           io_system()->now(NULL) - link->leaderless_ns >= REMOTE_LEADERLESS_NS;
 }
 
 /* Sends `hello`, unless one is under way. */
@@ -184,7 +192,7 @@ static void note_silence(struct remote_link *link)
     }
 }
 
-/* Returns when to send a probe, or to search for another node because it has no reply. */
+/* Returns when to send a probe, or to search for another node. */
 static uint64_t probe_due_ns(const struct remote_link *link)
 {
     const struct remote_conn *conn = link->conn;
@@ -198,6 +206,9 @@ static uint64_t probe_due_ns(const struct remote_link *link)
         return max_u64(conn->hello.sent_ns, conn->heard_ns) + PROBE_NS +
                min_u64(link->round_trip_ns, PROBE_NS);
     }
+    if (link->wants_leader) {
+        return conn->heard_ns;
+    }
     uint64_t quiet_ns = !link->has_calls           ? QUIET_WATCH_NS
                         : link->leaderless_ns != 0 ? QUIET_LEADERLESS_NS
                                                    : QUIET_CALL_NS;
@@ -208,8 +219,9 @@ static void probe_node(struct remote *remote, struct remote_link *link, uint64_t
                        int cancel_fd)
 {
     struct remote_conn *conn = link->conn;
-    bool leaderless = link->leaderless_ns != 0 && !conn->has_leader &&
-                      io_system()->now(NULL) - link->leaderless_ns >= REMOTE_LEADERLESS_NS;
+    bool has_answered = link->wants_leader;
+    bool leaderless = has_answered || (link->has_calls && stays_leaderless(link));
+    link->wants_leader = false;
     if (conn->hello.sent_ns != 0) {
         note_silence(link);
         if (remote_find_replacement(remote, link, until_ns, cancel_fd)) {
@@ -220,7 +232,7 @@ static void probe_node(struct remote *remote, struct remote_link *link, uint64_t
         (void)read_link(remote, link); /* a reply that has come meanwhile still counts */
         conn->why_broken = "it has no leader";
         conn->is_given_up = true;
-    } else {
+    } else if (!has_answered) {
         send_probe(link);
     }
 }

@@ -4,6 +4,7 @@ import json
 import os
 import select
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -110,6 +111,27 @@ def case_remote_commands():
                     or len(seen) == 1:
                 seen.append(json.loads(line_of(watch)))
     return f"the watch saw {', '.join(change['change'] for change in seen)}"
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+def case_remote_watch_without_leader(recovers):
+    """A watch that has heard of no leader once leaves its node only if that still has none."""
+    with Cluster(3, with_api=True, with_proxies=True) as cluster, contextlib.ExitStack() as stack:
+        node, other = cluster.followers()
+        balancer = stack.enter_context(contextlib.closing(Proxy(node.api_port, lambda _: "client")))
+        url = f"tenure://127.0.0.1:{balancer.port}?token_file={cluster.token_file()}"
+        watch = stack.enter_context(background(cluster, url, "watch"))
+        wait_until(lambda: metric(node, "watching"), "the watch has begun")
+        balancer.target_port = other.api_port
+        with fault(cluster, node, "cut"):
+            if not recovers:
+                wait_until(lambda: metric(other, "watching"), "the watch moves")
+                return
+            time.sleep(2.5)  # The watch probes every 2 s.
+            watch.send_signal(signal.SIGSTOP)
+        watch.send_signal(signal.SIGCONT)
+        time.sleep(5)  # two more probes
+        check(metric(node, "watching") == 1, "the watch has left a node that has a leader")
 
 
 @pytest.mark.rounds(1, long=20)
