@@ -1,7 +1,5 @@
 """Holders keep their leases while other clients wait, read slowly, flood a node or scan."""
 import contextlib
-import os
-import pathlib
 import select
 import socket
 import subprocess
@@ -16,7 +14,8 @@ import pytest
 
 import tenure
 from api import Api
-from harness import Cluster, Node, Skip, check, wait_until
+from cpu_limit import cpu_limit
+from harness import Cluster, check, wait_until
 from node_reports import metric
 from python_holders import TROUBLE_S, TTL_MS, holding
 
@@ -42,33 +41,11 @@ def repeating(steps: Sequence[Callable[[], object]]) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def cpu_limit(node: Node, quota_us: int) -> Iterator[None]:
-    """Lets the node run for so long in every 100 ms, in a control group of its own."""
-    root = pathlib.Path("/sys/fs/cgroup")
-    is_v1 = (root / "cpu/cpu.cfs_quota_us").exists()
-    lines = pathlib.Path("/proc/self/cgroup").read_text().splitlines()
-    paths = {name: line.split(":", 2)[2] for line in lines
-             for name in line.split(":")[1].split(",")}
-    own = pathlib.Path(f"{root}/cpu{paths['cpu']}" if is_v1 else f"{root}{paths.get('', '')}")
-    group = (own if is_v1 else root) / f"tenure-test-{os.getpid()}-{node.number}"
-    with contextlib.ExitStack() as stack:
-        try:
-            group.mkdir()
-            stack.callback(group.rmdir)
-            (group / ("cpu.cfs_quota_us" if is_v1 else "cpu.max")).write_text(str(quota_us))
-            (group / "cgroup.procs").write_text(str(node.process.pid))
-        except OSError as error:
-            raise Skip(f"needs a control group with a CPU limit: {error}") from error
-        stack.callback((own / "cgroup.procs").write_text, str(node.process.pid))
-        yield
-
-
-@contextlib.contextmanager
 def throttled(cluster: Cluster) -> Iterator[None]:
     """Gives each node 0.1 core."""
     with contextlib.ExitStack() as stack:
         for node in cluster.nodes:
-            stack.enter_context(cpu_limit(node, 10_000))
+            stack.enter_context(cpu_limit(node.process.pid, cores=0.1))
         yield
 
 
