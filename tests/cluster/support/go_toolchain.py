@@ -4,6 +4,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import sys
 
 
 class Unusable(Exception):
@@ -31,3 +32,10 @@ def find_go(package):
                 raise Unusable(f"the modules of {directory.name} cannot be fetched")
             return go
     raise Unusable(f"{directory.name} needs Go {needed[0]}.{needed[1]} or later")
+
+
+if __name__ == "__main__":
+    try:
+        print(find_go(sys.argv[1]))
+    except Unusable as error:
+        sys.exit(str(error))
