@@ -32,6 +32,8 @@ jobs:
         with: {go-version: "1.26", cache: false}
       - uses: actions/setup-node@v4
         with: {node-version: 22}
+      - uses: mamba-org/setup-micromamba@v2 # for the other Pythons
+        with: {init-shell: none}
       - run: .ci/run
 
   all:
@@ -95,6 +97,8 @@ jobs:
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", cache: false}
+      - uses: actions/setup-node@v4
+        with: {node-version: 22}
       - run: scripts/setup --all && tests/bench/run bounds
 
   # The newest gcc, clang and C libraries, with warnings as errors. A failure holds up no release.
