@@ -21,8 +21,8 @@ struct remote_link {
     uint64_t search_ns;     /* when to search for another node, while this one is silent */
     bool is_spare;  /* it has no user yet, and waits for remote_connect(); the lock guards this */
     bool has_calls; /* it serves calls, and not a watch */
-    /* The node of this watch has just answered again that it has no leader. A watch searches only
-     * then, because a whole election fits between two of its probes. */
+    /* The node of this watch has answered again that it has no leader. A watch searches only on
+     * reading that, because a whole election fits between two of its probes. */
     bool wants_leader;
 };
 
