@@ -87,11 +87,15 @@ jobs:
     if: contains('schedule workflow_dispatch', github.event_name)
     runs-on: ubuntu-latest
     timeout-minutes: 180
-    container: {image: "debian:bookworm", options: --init --privileged}
+    container:
+      image: debian:bookworm
+      options: --init --privileged --volume /var/lib/docker
+    env: {DOCKER_HOST: "unix:///run/tests-docker.sock"}
     steps:
-      - name: Install git
+      - name: Install git, Compose and the engine that it recommends
         run: |
-          apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+          apt-get update
+          apt-get install -y --install-recommends ca-certificates git docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
@@ -99,7 +103,12 @@ jobs:
         with: {go-version: "1.26", cache: false}
       - uses: actions/setup-node@v4
         with: {node-version: 22}
-      - run: scripts/setup --all && tests/bench/run bounds
+      - name: Run the tests that have bounds
+        run: |
+          dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
+          timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
+          scripts/setup --all
+          tests/bench/run bounds
 
   # The newest gcc, clang and C libraries, with warnings as errors. A failure holds up no release.
   next-c:
