@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.pure, pytest.mark.quick]
 ROOT = pathlib.Path(__file__).parents[2]
 PASSED = '<testsuite><testcase name="unit" status="run"/></testsuite>'
 SKIPPED = ('<testsuite><testcase name="unit"><skipped message="SKIP_RETURN_CODE=77"/>'
-           '<system-out>needs a tool</system-out></testcase></testsuite>')
+           '<system-out>no cgroup v2 here</system-out></testcase></testsuite>')
 
 
 def last_line_of(tree, arguments, results, code=0):
@@ -43,7 +43,7 @@ def test_a_runner_that_has_not_run_to_its_end_fails(tmp_path, results, code, las
 
 @pytest.mark.parametrize("results, last_line", [
     (PASSED, "1 passed, 0 failed, 0 skipped"),
-    (SKIPPED, "0 passed, 1 failed, 0 skipped")], ids=["passes", "skips"])
+    (SKIPPED, "0 passed, 1 failed, 1 skipped")], ids=["passes", "skips"])
 def test_a_long_case_passes_only_if_it_has_run(tmp_path, results, last_line):
     assert last_line_of(tmp_path, ["--long", "sim/calm"], results) == last_line
 

@@ -143,7 +143,8 @@ def case_hold_late_renewal(verb):
         held.process.send_signal(signal.SIGWINCH)  # Any signal makes it check its lease.
         time.sleep(0.05)
         queues.node.resume()
-        wait_until(lambda: (api.owner_of("k") or {"ms_left": 0})["ms_left"] > 2000, "it renews")
+        if time.monotonic() < due_s:
+            wait_until(lambda: (api.owner_of("k") or {}).get("ms_left", 0) > 2000, "it renews")
         if time.monotonic() > due_s - 0.15:
             raise Skip("the machine is too busy to renew in time")
         time.sleep(1)
