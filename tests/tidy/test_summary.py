@@ -21,7 +21,8 @@ def last_line(path, *options):
 @pytest.mark.parametrize("kind, reason, failing", [
     ("skip", "go needs Go 1.21 or later", ("ci", "all")),
     ("skip", "there is no image of Debian", ("ci", "all")),
-    ("skip", "no uvicorn; `scripts/setup --all` installs it", ("all",)),
+    ("skip", "no uvicorn; `scripts/setup --all` installs it", ("ci", "all")),
+    ("skip", "needs --deerflow", ("ci",)),
     ("skip", "the machine is too busy: the candidate has not fallen behind", ()),
     ("xfail", "it raises", ())])
 def test_only_a_listed_skip_passes_a_strict_run(tmp_path, kind, reason, failing):
