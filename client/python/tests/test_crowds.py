@@ -42,11 +42,20 @@ def test_a_crowd_on_one_key_costs_a_keeper_linear_work(node, space, monkeypatch)
 
 @pytest.fixture
 def asks(monkeypatch) -> list[str]:
-    """Leaves one place at the node, and returns the owners of the calls that waiters make."""
+    """Leaves one place at the node, and returns the owners of the calls that waiters make.
+
+    A poll counts once it is answered, because calls on two connections can overtake each other."""
+    async def record(waiter, request, has_slot):
+        is_poll = (request.wait_ms or 0) <= 1
+        if not is_poll:
+            owners.append(request.owner)
+        await ask(waiter, request, has_slot)
+        if is_poll:
+            owners.append(request.owner)
+
     owners, ask, size = [], waiting._Waiter._ask, slots._size
     monkeypatch.setattr(slots, "_size", lambda lane: 1 if lane is slots.Lane.WAIT else size(lane))
-    monkeypatch.setattr(waiting._Waiter, "_ask", lambda waiter, request, has_slot: (
-        owners.append(request.owner) or ask(waiter, request, has_slot)))
+    monkeypatch.setattr(waiting._Waiter, "_ask", record)
     return owners
 
 
