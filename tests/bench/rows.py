@@ -178,9 +178,12 @@ def measured(figures, line):
 
 
 def collect(results):
-    """The content of published.json for those results. Refuses results of different programs."""
+    """The content of published.json for those results. Refuses results of different programs, and
+    a skipped case, whose rows would vanish from the page."""
     cases = collections.defaultdict(list)
     for name, result in results.items():
+        if result["skipped"]:
+            raise SystemExit(f"bench: the page needs {name}, which skipped: {result['skipped']}")
         cases["tenured {checksum}, etcd {etcd}, Redis {redis}".format(
             **result["machine"])].append(name)
     if len(cases) > 1:

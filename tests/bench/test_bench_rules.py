@@ -55,7 +55,7 @@ def takes(checksum):
     rates = {"Tenure": 40, "Tenure port": 30, "etcd": 10, "Redis": 80}
     return {"figures": {"take/64": {name: [{"per_s": rate}] for name, rate in rates.items()}},
             "machine": {"checksum": checksum, "etcd": "9", "redis": "9"}, "failures": [],
-            "rounds": {}}
+            "skipped": None, "rounds": {}}
 
 
 def test_etcd_is_compared_with_the_port_and_no_older_row_remains():
@@ -68,3 +68,9 @@ def test_etcd_is_compared_with_the_port_and_no_older_row_remains():
 def test_figures_of_two_builds_make_no_page():
     with pytest.raises(SystemExit, match="takes of tenured a.*reads of tenured b"):
         rows.collect({"takes": takes("a"), "reads": takes("b")})
+
+
+def test_a_skipped_case_makes_no_page():
+    skipped = {**takes("a"), "figures": {}, "skipped": "etcd is missing"}
+    with pytest.raises(SystemExit, match="reads.*etcd is missing"):
+        rows.collect({"takes": takes("a"), "reads": skipped})
