@@ -252,6 +252,9 @@ class Runner:
         if status not in (0, 1):
             counts.failed += 1
             counts.notes.append(f"pytest ended with {status}")
+        elif not counts.passed and not counts.failed:
+            counts.failed = 1
+            counts.notes.append("no test has run")
         return counts
 
     def _sequences(self) -> Counts:

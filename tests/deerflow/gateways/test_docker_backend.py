@@ -25,7 +25,7 @@ def running():
 @pytest.fixture
 def engine(monkeypatch):
     if os.geteuid() != 0 or not shutil.which("dockerd"):
-        pytest.skip("needs root and dockerd")
+        pytest.fail("needs root and dockerd", pytrace=False)
     with temporary_folder() as folder:
         monkeypatch.setenv("DOCKER_HOST", f"unix://{folder}/docker.sock")
         with open(f"{folder}/daemon.json", "w") as file:
