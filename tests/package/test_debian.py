@@ -142,7 +142,7 @@ def boot(machine):
     pid = run("docker", "inspect", "-f", "{{.State.Pid}}", machine.id)
     cgroups = pathlib.Path(f"/proc/{pid}/cgroup").read_text(encoding="ascii").splitlines()
     if not any(line.startswith("0::") and machine.id in line for line in cgroups):
-        raise Skip("all passed but the unit under systemd: containers get no cgroup v2 here")
+        raise Skip("the steps under systemd cannot run: containers get no cgroup v2 here")
     machine.sh(f"systemctl mask {MASKED}; touch /run/boot")
     machine.wait_for("systemctl is-active basic.target")
 

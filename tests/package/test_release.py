@@ -98,8 +98,8 @@ def case_release_quick(native: Release, build: pathlib.Path) -> str:
         for path in build.iterdir():
             if not (folder / path.name).exists():
                 (folder / path.name).symlink_to(path)
-        said = run("env", f"TENURE_BUILD={folder}", "TENURE_STATIC=1", sys.executable, "-m",
-                   "pytest", "-q", "-n", str(3 * len(os.sched_getaffinity(0))), "--rounds", "quick",
+        said = run("env", f"TENURE_BUILD={folder}", "TENURE_STATIC=1", ROOT / "tests/strict",
+                   "-q", "-n", str(3 * len(os.sched_getaffinity(0))), "--rounds", "quick",
                    "-m", "real and quick", "-p", "no:cacheprovider", ROOT / "tests/cluster")
     return said.splitlines()[-1]
 

@@ -27,16 +27,20 @@ nox.options.default_venv_backend = "uv"
 nox.options.error_on_missing_interpreters = True
 
 
+def report_of(session):
+    reports = os.environ.get("TENURE_REPORTS", session.cache_dir)  # scripts/check counts them
+    return f"{reports}/matrix-{session.name}.xml"
+
+
 def pytest(session, packages, *arguments, is_pinned=True):
     pins = ("--constraint", str(HERE / "constraints.txt")) if is_pinned else ("--refresh",)
     session.install(*pins, *PYTEST, *packages)
     if packages == CLIENT:  # Their tests would skip, which is allowed only for Debian's Python.
         session.run("python", "-c", "import blockbuster, nest_asyncio")
     session.chdir(ROOT)
-    reports = os.environ.get("TENURE_REPORTS", session.cache_dir)  # scripts/check counts them
     session.run("python", "-m", "pytest", "-q", "-n", str(2 * os.cpu_count()), "--rounds", "quick",
                 "-W", "error::pytest.PytestDeprecationWarning",
-                "--junitxml", f"{reports}/matrix-{session.name}.xml", *arguments, *session.posargs)
+                "--junitxml", report_of(session), *arguments, *session.posargs)
 
 
 @nox.session(python=EXTREMES, tags=["ci"])
@@ -55,6 +59,7 @@ def client(session):
 def client_between(session):
     """The same on each version between the oldest and the newest."""
     client(session)
+    session.run("python", "tests/summary", "--strict", "all", report_of(session))
 
 
 @nox.session(python=FOR_FRAMEWORKS, tags=["all"])

@@ -22,7 +22,7 @@ def last_line(path, *options):
     ("skip", "go needs Go 1.21 or later", ("ci", "all")),
     ("skip", "there is no image of Debian", ("ci", "all")),
     ("skip", "no uvicorn; `scripts/setup --all` installs it", ("ci", "all")),
-    ("skip", "needs --deerflow", ("ci",)),
+    ("skip", "a static node cannot load a library", ("ci",)),
     ("skip", "the machine is too busy: the candidate has not fallen behind", ()),
     ("xfail", "it raises", ())])
 def test_only_a_listed_skip_passes_a_strict_run(tmp_path, kind, reason, failing):
@@ -52,3 +52,19 @@ def test_a_program_that_skips_a_part_says_why(tmp_path, output, printed):
         </testcase></testsuite>""")
     said = subprocess.run([SUMMARY, path], capture_output=True, text=True, check=True).stdout
     assert said == "\n".join(printed) + ", 0 failed, 1 skipped\n"
+
+
+@pytest.mark.parametrize("body, code, printed", [
+    ("pass", 0, "1 passed, 0 failed, 0 skipped"),
+    ("assert False", 1, "0 passed, 1 failed, 0 skipped"),
+    ("pytest.skip('no io_uring here')", 0, "0 passed, 0 failed, 1 skipped"),
+    ("pytest.skip('this clone does not have the commit')", 1, "0 passed, 1 failed, 0 skipped"),
+    ("print('skipped a without Go', file=open(os.environ['TENURE_STEPS'], 'a'))", 1,
+     "1 passed, 1 failed, 0 skipped"),
+    ("pytest.exit('halfway')", 2, "halfway")],
+    ids=["passes", "fails", "listed", "unlisted", "left_out", "interrupted"])
+def test_a_step_of_the_release_allows_the_same_skips(tmp_path, body, code, printed):
+    (tmp_path / "test_step.py").write_text(f"import os, pytest\ndef test_step(): {body}\n")
+    done = subprocess.run([SUMMARY.with_name("strict"), "test_step.py"], cwd=tmp_path,
+                          capture_output=True, text=True, check=False)
+    assert done.returncode == code and printed in done.stdout, done
