@@ -99,8 +99,8 @@ def case_release_quick(native: Release, build: pathlib.Path) -> str:
             if not (folder / path.name).exists():
                 (folder / path.name).symlink_to(path)
         said = run("env", f"TENURE_BUILD={folder}", "TENURE_STATIC=1", ROOT / "tests/strict",
-                   "-q", "-n", str(3 * len(os.sched_getaffinity(0))), "--rounds", "quick",
-                   "-m", "real and quick", "-p", "no:cacheprovider", ROOT / "tests/cluster")
+                   ROOT / "tests/cluster", "-q", "-n", str(3 * len(os.sched_getaffinity(0))),
+                   "--rounds", "quick", "-m", "real and quick", "-p", "no:cacheprovider")
     return said.splitlines()[-1]
 
 
