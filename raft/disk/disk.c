@@ -615,6 +615,7 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
     disk->on_pool_done = disk_continue_close;
     disk_old_init(disk);
     disk_term_init(disk);
+    disk_barrier_init(disk);
     disk_cut_init(disk);
     disk_snapshot_init(disk);
     disk->retries = disk_retries_create(&disk->options);

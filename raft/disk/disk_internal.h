@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <uv.h>
 
+#include "fsm/base/list.h"
 #include "raft/disk/disk.h"
 #include "raft/disk/disk_pace.h"
 #include "raft/disk/disk_retry.h"
@@ -49,6 +50,18 @@ struct term_write {
     raft_id vote;
     int code;        /* Libraft's result, valid once the write has ended. */
     uint64_t ticket; /* Its serial number for the watchdog; 0 once it has ended. */
+};
+
+/* The truncations and snapshots that make libraft's writes wait (disk_barrier.c). */
+struct barriers {
+    unsigned count; /* How many have set a barrier and have not ended. */
+    /* The first index that a truncation removes, until it has ended and so has any snapshot behind
+     * it; otherwise 0. The truncation's pool thread may read it. */
+    raft_index cut_index;
+    bool in_truncate; /* True during a call of raft_truncate. */
+    int (*raft_truncate)(struct raft_io *io, raft_index index);
+    int (*raft_append)(struct raft_io *io, struct raft_io_append *request,
+                       const struct raft_entry entries[], unsigned count, raft_io_append_cb cb);
 };
 
 struct disk {
@@ -151,6 +164,7 @@ struct disk {
     bool job_incomplete;
     struct disk_detail job_mark_failure;
 
+    struct barriers barriers;
     bool cutting; /* True while the thread pool truncates the log. */
     void (*raft_close)(struct raft_io *io, raft_io_close_cb cb);
     /* The callback of a close that waits for the truncation to end; NULL if no close is waiting. */
@@ -187,6 +201,18 @@ struct disk {
     bool space_known;
     uint64_t space_looked_ns;
 };
+
+/* Returns the disk of libraft's private `struct uv`, which begins with a pointer to its raft_io. */
+static inline struct disk *disk_of_backend(struct raft_io *const *uv)
+{
+    return CONTAINER_OF(*uv, struct disk, io);
+}
+
+/* --- disk_barrier.c */
+
+/* Wraps libraft's functions that truncate and append, so that they answer RAFT_BUSY while libraft
+ * could forget a truncation. */
+void disk_barrier_init(struct disk *disk);
 
 /* --- disk_snapshot.c */
 

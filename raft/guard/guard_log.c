@@ -33,7 +33,7 @@ static void on_append_done(struct raft_io_append *inner, int status)
 }
 
 /* Passes an append to the backend, after cutting the log where its entries begin. Mostly the log
- * ends there anyway. */
+ * ends there anyway. The append stays held while the backend refuses either call ("lost cuts"). */
 static void guard_append_start(struct guard *guard, struct guard_append *append)
 {
     struct raft_io *backend = guard->backend;
@@ -44,15 +44,26 @@ static void guard_append_start(struct guard *guard, struct guard_append *append)
         code = backend->append(backend, &append->inner, append->entries, append->count,
                                on_append_done);
     }
-    append->held = false;
+    append->held = code == RAFT_BUSY;
     append->parked = code != 0;
-    if (code != 0) {
+    if (code != 0 && !append->held) {
         guard_fail_io(guard, code, what);
     }
 }
 
+/* Appends reach the backend in their order, so if any is held, the last one is. */
+bool guard_holds_writes(const struct guard *guard)
+{
+    return guard_term_pending(guard) ||
+           (!list_empty(&guard->appends) &&
+            CONTAINER_OF(guard->appends.prev, struct guard_append, link)->held);
+}
+
 void guard_serve_appends(struct guard *guard)
 {
+    if (guard_term_pending(guard) || !guard_holds_writes(guard)) {
+        return;
+    }
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &guard->appends)
@@ -60,6 +71,9 @@ void guard_serve_appends(struct guard *guard)
         struct guard_append *append = CONTAINER_OF(link, struct guard_append, link);
         if (append->held && !guard->failed) {
             guard_append_start(guard, append);
+        }
+        if (append->held) {
+            return;
         }
     }
 }
@@ -85,9 +99,9 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
     append->last_index = guard->next_index - 1;
     guard->pending_entries += n;
     guard->pending_len += append->len;
+    append->held = guard_holds_writes(guard);
     list_init(&append->link);
     list_append(&guard->appends, &append->link);
-    append->held = guard_term_pending(guard);
     append->parked = guard->failed || append->held;
     if (!append->parked) {
         guard_append_start(guard, append);

@@ -48,10 +48,10 @@ static void guard_put_start(struct guard *guard, struct guard_put *put)
     }
 }
 
-/* Returns true while the table is not fully encoded, or the term is not stored. */
+/* Returns true while the table is not fully encoded, or earlier writes are held. */
 static bool guard_put_must_wait(const struct guard *guard, const struct guard_put *put)
 {
-    return guard_term_pending(guard) ||
+    return guard_holds_writes(guard) ||
            (put->trailing > 0 && put->snapshot->n_bufs == 1 && put->snapshot->bufs[0].base == NULL);
 }
 
