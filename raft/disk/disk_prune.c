@@ -8,9 +8,9 @@
  * the pool removes the files instead. It reports a file that it can't remove once, and continues
  * with the others.
  *
- * A snapshot that replaces the log is different. There the segments must go, and libraft removes
- * them. If it can't, the node stops, and does not start again until they are gone, because libraft
- * would number new entries from their end. */
+ * A snapshot that replaces the log is different. There the segments must go at once. If one can't
+ * be removed, the node stops, and does not start again until it is gone, because libraft would
+ * number new entries from its end. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -24,6 +24,11 @@
 #include "raft/fsck/fsck_internal.h"
 
 #define SNAPSHOTS_RETAINED 2u
+
+/* The linker substitutes this for the function with which libraft removes segments after it has
+ * stored a snapshot (`--wrap`). */
+int on_keep_trailing(struct raft_io **uv, void *segments, size_t count, raft_index last_index,
+                     size_t trailing, char *errmsg) __asm__("__wrap_uvSegmentKeepTrailing");
 
 static void on_put_done(struct raft_io_snapshot_put *put, int status)
 {
@@ -69,6 +74,21 @@ void disk_old_init(struct disk *disk)
 {
     disk->raft_snapshot_put = disk->io.snapshot_put;
     disk->io.snapshot_put = disk_snapshot_put;
+}
+
+__attribute__((used)) int on_keep_trailing(struct raft_io **uv, void *segments, size_t count,
+                                           raft_index last_index, size_t trailing, char *errmsg)
+{
+    (void)segments;
+    (void)count;
+    (void)last_index;
+    struct disk_detail why;
+    if (trailing > 0 || disk_segments_remove(disk_of_backend(uv), 0, &why) == STATUS_OK) {
+        return 0;
+    }
+    (void)snprintf(errmsg, RAFT_ERRMSG_BUF_SIZE, "%.255s", why.text);
+    disk_fail(disk_of_backend(uv), "removing the replaced log failed", why.text);
+    return RAFT_IOERR;
 }
 
 static void remove_old(struct disk *disk, int dir, const char *name)

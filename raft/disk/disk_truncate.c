@@ -9,13 +9,20 @@
  *
  * A trace message on the same thread, just before the call, identifies the disk.
  *
+ * Libraft removes the later segments from the first to the last, so a kill would leave a gap that
+ * looks like a lost segment. They are removed here instead, from the last ("removal order").
+ *
  * Libraft's close waits for a truncation, but a snapshot that is abandoned meanwhile ends that
  * wait. The truncation would continue in freed memory, and in a directory that the next start may
  * already use. So libraft's close is delayed until the truncation is over. */
+#include <errno.h>
+#include <fcntl.h>
 #include <raft.h>
+#include <unistd.h>
 
 #include "fsm/base/list.h"
 #include "raft/disk/disk_internal.h"
+#include "raft/fsck/fsck_internal.h"
 
 /* The linker redirects libraft's calls that truncate and list segments to the on_ wrappers, which
  * report failures. The real_ functions are the originals. libraft's structs are private, hence the
@@ -74,6 +81,33 @@ void disk_cut_end(struct disk *disk)
     }
 }
 
+enum status disk_segments_remove(const struct disk *disk, raft_index after,
+                                 struct disk_detail *out_detail)
+{
+    char path[PATH_LEN_MAX + 8];
+    disk_raft_path(disk, path);
+    struct check check = {.detail = out_detail,
+                          .dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+    if (check.dir < 0) {
+        return check_failed(&check, "open", path);
+    }
+    enum status status = check_list_dir(&check, path);
+    for (size_t idx = check.segment_count; idx > 0 && status == STATUS_OK; idx--) {
+        const struct segment *segment = &check.segments[idx - 1];
+        if (segment->open || segment->first <= after) {
+            continue;
+        }
+        /* The pruning may remove the same file. The sync keeps the order through a power cut. */
+        if ((unlinkat(check.dir, segment->name, 0) != 0 && errno != ENOENT) ||
+            fsync(check.dir) != 0) {
+            status = check_failed(&check, "remove", segment->name);
+        }
+    }
+    (void)close(check.dir);
+    check_deinit(&check);
+    return status;
+}
+
 __attribute__((used)) int on_cut(void *uv, void *segment, raft_index index)
 {
     int code = real_cut(uv, segment, index);
@@ -84,6 +118,12 @@ __attribute__((used)) int on_cut(void *uv, void *segment, raft_index index)
 __attribute__((used)) int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
                                   uv_fs_cb cb)
 {
+    struct disk_detail why;
+    if (cut_disk != NULL &&
+        disk_segments_remove(cut_disk, cut_disk->barriers.cut_index, &why) != STATUS_OK) {
+        end_call(UV_EIO, why.text);
+        return UV_EIO;
+    }
     int count = real_scan(loop, request, path, flags, cb);
     int code = count < 0 ? count : 0;
     end_call(code, code == 0 ? "" : uv_strerror(code));

@@ -105,8 +105,8 @@ void *check_room(void *base, size_t count, size_t size);
 
 void check_copy_name(char out_name[NAME_LEN_MAX], const char *name);
 
-/* These add a repair step for the file `name` to the plan and return it. It replaces any earlier
- * step for the same file. */
+/* These add a repair step for the file `name` to the end of the plan and return it. They drop any
+ * earlier step for the same file. */
 struct step *check_plan(struct check *check, enum step_kind kind, const char *name);
 struct step *check_plan_unlink(struct check *check, const char *name, const char *why);
 

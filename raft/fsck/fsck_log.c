@@ -222,8 +222,9 @@ static enum status choose_closed(struct check *check, uint64_t *out_end)
             run_start = idx;
         } else if (reach > 0 && check->options->watermark > 0 &&
                    reach >= check->options->watermark) {
-            /* The removals of a truncation, in the order of their indexes, were cut short: all
-             * that is missing was not committed. Or a segment was lost, which looks the same. */
+            /* An earlier release was killed while it removed a truncation's segments, beginning
+             * with the first: all that is missing was not committed. Or a segment was lost, which
+             * looks the same. */
             check->lossy = true;
             segment_drop(check, segment, "left over from an interrupted log truncation");
         } else {
@@ -322,13 +323,15 @@ static enum status classify_damage(struct check *check, size_t idx, const struct
 /* Completes an interrupted installation of a leader's snapshot by planning to remove all closed
  * segments. None may stay, because libraft would number the next open segment's entries from its
  * end. Open segments were closed before the snapshot was put in place, so one with entries means
- * corruption. */
+ * corruption. The last segment goes first: if a kill left only the later ones, the next start would
+ * not see that they contradict the snapshot. */
 static enum status finish_installation(struct check *check, const char *why)
 {
-    for (size_t idx = 0; idx < check->segment_count; idx++) {
-        if (!check->segments[idx].open) {
-            check_plan_unlink(check, check->segments[idx].name, why);
-            check->segments[idx].dropped = true;
+    for (size_t idx = check->segment_count; idx > 0; idx--) {
+        struct segment *segment = &check->segments[idx - 1];
+        if (!segment->open) {
+            check_plan_unlink(check, segment->name, why);
+            segment->dropped = true;
         }
     }
     check->state.first_index = 0;

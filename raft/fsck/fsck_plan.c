@@ -57,7 +57,9 @@ struct step *check_plan(struct check *check, enum step_kind kind, const char *na
         check->steps = check_room(check->steps, check->step_count, sizeof(*check->steps));
         check->step_count++;
     }
-    struct step *step = &check->steps[idx];
+    struct step *step = &check->steps[check->step_count - 1];
+    memmove(&check->steps[idx], &check->steps[idx + 1],
+            (check->step_count - 1 - idx) * sizeof(*step));
     *step = (struct step){.kind = kind};
     check_copy_name(step->name, name);
     return step;
