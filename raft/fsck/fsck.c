@@ -255,15 +255,15 @@ static void forget_unfinished_bootstrap(struct check *check)
     }
 }
 
-static enum status carry_out_cut(struct check *check, const struct step *step)
+static enum status carry_out_resize(struct check *check, const struct step *step)
 {
     int fd = openat(check->dir, step->name, O_WRONLY | O_CLOEXEC);
     if (fd < 0) {
         return check_failed(check, "open", step->name);
     }
     enum status status = STATUS_OK;
-    if (ftruncate(fd, (off_t)step->cut_len) != 0 || fsync(fd) != 0) {
-        status = check_failed(check, "cut", step->name);
+    if (ftruncate(fd, (off_t)step->new_len) != 0 || fsync(fd) != 0) {
+        status = check_failed(check, step->kind == STEP_CUT ? "cut" : "pad", step->name);
     }
     (void)close(fd);
     if (status == STATUS_OK && step->new_name[0] != '\0' &&
@@ -300,26 +300,31 @@ static enum status carry_out_unlink(struct check *check, const struct step *step
     return STATUS_IO;
 }
 
-static enum status carry_out(struct check *check)
+static enum status carry_out_step(struct check *check, const struct step *step)
 {
-    for (size_t idx = 0; idx < check->step_count; idx++) {
-        const struct step *step = &check->steps[idx];
-        enum status status = STATUS_OK;
-        const char *done = step->kind == STEP_CUT ? "cut" : "removed";
-        if (step->kind == STEP_CUT) {
-            status = carry_out_cut(check, step);
-        } else {
-            status = carry_out_unlink(check, step, &done);
-        }
-        if (status != STATUS_OK) {
-            return status;
-        }
-        check_report(check, done, step);
+    const char *done = step->kind == STEP_UNLINK ? "removed"
+                       : step->kind == STEP_CUT  ? "cut"
+                                                 : "padded";
+    enum status status = step->kind == STEP_UNLINK ? carry_out_unlink(check, step, &done)
+                                                   : carry_out_resize(check, step);
+    if (status != STATUS_OK) {
+        return status;
     }
-    if (check->step_count > 0 && fsync(check->dir) != 0) {
+    /* Each step is durable before the next, so that a power cut keeps their order. */
+    if (fsync(check->dir) != 0) {
         return check_failed(check, "sync", "the directory");
     }
+    check_report(check, done, step);
     return STATUS_OK;
+}
+
+static enum status carry_out(struct check *check)
+{
+    enum status status = STATUS_OK;
+    for (size_t idx = 0; idx < check->step_count && status == STATUS_OK; idx++) {
+        status = carry_out_step(check, &check->steps[idx]);
+    }
+    return status;
 }
 
 void check_deinit(struct check *check)

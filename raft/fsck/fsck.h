@@ -9,7 +9,8 @@
  *     off. Usually the power failed during that write, but acknowledged entries that went bad later
  *     look the same, so the owner is notified first (`before_loss`).
  *   - A *leftover* of interrupted work (a temporary file, one of a snapshot's two files, an
- *     unfinished truncation or installation) is completed or removed.
+ *     unfinished truncation or installation, a segment that was being closed) is completed, undone
+ *     or removed.
  *   - Anything else is corruption, or was written by another version. The start is refused, and the
  *     directory is not changed.
  *
@@ -47,7 +48,7 @@ struct fsck_options {
     /* If not NULL, replaces verify_snapshot for all but the newest snapshot, which is the only one
      * that libraft loads. */
     enum status (*verify_old_snapshot)(void *ctx, struct slice bytes, struct disk_detail *out_why);
-    /* Logs one line about a file that was truncated or removed. May be NULL. */
+    /* Logs one line about a file that was resized or removed. May be NULL. */
     void (*on_report)(void *ctx, const char *line);
     void *ctx;
     /* The log must reach this index, up to which it was on disk and committed; 0 if unknown. */

@@ -35,14 +35,15 @@ struct snapshot_file {
 
 enum step_kind {
     STEP_UNLINK,
-    STEP_CUT, /* Truncates the file to cut_len bytes, then renames it if new_name is set. */
+    STEP_CUT, /* Truncates the file to new_len bytes, then renames it if new_name is set. */
+    STEP_PAD, /* Extends the file with zeros to new_len bytes. */
 };
 
 struct step {
     enum step_kind kind;
     char name[NAME_LEN_MAX];
     char new_name[NAME_LEN_MAX];
-    uint64_t cut_len;
+    uint64_t new_len;
     /* True if libraft ignores the file, so that a failure to remove it is no error. */
     bool harmless;
     char why[DISK_DETAIL_LEN / 2];

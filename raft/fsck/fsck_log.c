@@ -5,9 +5,11 @@
 #include <raft.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "fsm/base/bytes.h"
 #include "fsm/base/units.h"
+#include "raft/wrap/closing_note.h"
 #include "raft/wrap/crc32.h"
 
 #define SEGMENT_HEADER_LEN 8u
@@ -145,6 +147,38 @@ static enum status scan_batches(struct check *check, const char *name,
     return STATUS_OK;
 }
 
+/* Plans to append zeros to an open segment whose end is intact, so that it has more than its
+ * allocated length. Unlike a cut, that leaves no file which a further start would suspect. */
+static void plan_padding(struct check *check, const struct segment *segment, const char *why)
+{
+    struct step *step = check_plan(check, STEP_PAD, segment->name);
+    step->new_len = check->options->segment_len + BATCH_PREAMBLE_LEN;
+    (void)snprintf(step->why, sizeof(step->why), "%s", why);
+}
+
+/* Examines the end of an open segment of `len` bytes, in which only zeros follow the last batch.
+ * Libraft takes fewer zeros than a batch's preamble for a read error. */
+static void scan_open_end(struct check *check, const struct segment *segment, size_t len,
+                          struct segment_scan *scan)
+{
+    char note[CLOSING_NOTE_NAME_LEN];
+    closing_note_name(segment->name, len, note);
+    size_t spare_len = len - scan->valid_len;
+    if (spare_len == 0 && scan->truncated && faccessat(check->dir, note, F_OK, 0) == 0) {
+        scan->truncated = false;
+        plan_padding(check, segment, "the node was stopped while it closed this segment");
+        /* The note must outlast the short segment, so its removal moves behind the padding. */
+        check_plan_unlink(check, note, "its segment is whole")->harmless = true;
+    } else if (spare_len > 0 && spare_len < BATCH_PREAMBLE_LEN) {
+        if (len == check->options->segment_len) {
+            plan_padding(check, segment, "the segment is full but for a few bytes");
+        } else {
+            scan->damage_len = spare_len;
+            scan->why = "the file has stray bytes after its last batch";
+        }
+    }
+}
+
 static enum status scan_segment(struct check *check, const struct segment *segment, uint64_t index,
                                 struct segment_scan *out_scan)
 {
@@ -157,14 +191,11 @@ static enum status scan_segment(struct check *check, const struct segment *segme
     status = scan_batches(check, segment->name, &content, index, &scan);
     size_t end = segment->open ? nonzero_end(&content, scan.valid_len) : content.len;
     scan.damage_len = end - scan.valid_len;
-    if (segment->open && scan.damage_len == 0 &&
-        content.len - scan.valid_len < BATCH_PREAMBLE_LEN) {
-        /* A few zeros at most: libraft would take them for a read error. */
-        scan.damage_len = content.len - scan.valid_len;
-        scan.why = "the file has stray bytes after its last batch";
+    scan.truncated = segment->open && content.len < check->options->segment_len;
+    if (segment->open && scan.damage_len == 0) {
+        scan_open_end(check, segment, content.len, &scan);
     }
     scan.damaged = scan.damage_len > 0;
-    scan.truncated = segment->open && content.len < check->options->segment_len;
     free(content.base);
     *out_scan = scan;
     return status;
@@ -308,7 +339,7 @@ static enum status classify_damage(struct check *check, size_t idx, const struct
         return STATUS_CORRUPT;
     }
     struct step *step = check_plan(check, scan->count > 0 ? STEP_CUT : STEP_UNLINK, segment->name);
-    step->cut_len = scan->valid_len;
+    step->new_len = scan->valid_len;
     check->lossy = true;
     (void)snprintf(step->why, sizeof(step->why),
                    "a tail of %zu bytes at offset %zu was cut: %s; the log ends at %llu",
