@@ -684,7 +684,7 @@ static void disk_continue_close(struct disk *disk)
         job_start(disk, JOB_MARK);
         return;
     }
-    if (disk->keep_from > 0 && disk->sole.index > disk->job_sole.index && !disk->failure_met) {
+    if (disk->keep_from > 0 && disk->sole.time != disk->job_sole.time && !disk->failure_met) {
         /* Remove the damaged snapshot that was replaced, or the next start would refuse it. */
         job_start(disk, JOB_REMOVE_OLD);
         return;

@@ -101,6 +101,16 @@ static void remove_old(struct disk *disk, int dir, const char *name)
     }
 }
 
+/* Returns true if `snapshot` was stored before the one that replaces a damaged snapshot. A file's
+ * time is that of the monotonic clock, so one of an earlier boot can have any. But a time between
+ * the replacement's and now is that of a further replacement, which this job must leave alone. */
+static bool is_superseded(const struct snapshot_file *snapshot, const struct sole_snapshot *sole)
+{
+    return snapshot->index < sole->index ||
+           (snapshot->index == sole->index &&
+            (snapshot->time < sole->time || snapshot->time > uv_hrtime() / NS_PER_MS));
+}
+
 static void remove_old_of(struct disk *disk, const struct check *check)
 {
     for (size_t idx = 0; idx < check->segment_count; idx++) {
@@ -113,10 +123,7 @@ static void remove_old_of(struct disk *disk, const struct check *check)
     unsigned retained = 0;
     for (size_t idx = check->snapshot_count; idx > 0; idx--) {
         const struct snapshot_file *snapshot = &check->snapshots[idx - 1];
-        const struct sole_snapshot *sole = &disk->job_sole;
-        bool superseded = snapshot->index < sole->index ||
-                          (snapshot->index == sole->index && snapshot->time != sole->time);
-        if (!superseded &&
+        if (!is_superseded(snapshot, &disk->job_sole) &&
             (!snapshot->data || !snapshot->meta || retained++ < SNAPSHOTS_RETAINED)) {
             continue;
         }
