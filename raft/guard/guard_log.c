@@ -7,6 +7,10 @@
 
 #include "fsm/base/units.h"
 
+/* These two are hidden in libraft.so, and found in libraft.a. */
+struct raft_entry *logGet(struct raft_log *log, raft_index index);
+int entryCopy(const struct raft_entry *entry, struct raft_entry *out_copy);
+
 static void on_append_done(struct raft_io_append *inner, int status)
 {
     struct guard_append *append = inner->data;
@@ -107,6 +111,28 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
         guard_append_start(guard, append);
     }
     return 0;
+}
+
+/* Each block is freed as soon as its entries are copied, so this needs at most one segment more. */
+void guard_copy_loaded(struct guard *guard)
+{
+    struct raft *raft = guard_raft(guard);
+    guard_flush_sends(guard, 0); /* a sole voter leads already, and a send holds its entries */
+    void *block = NULL;
+    for (raft_index index = raft->trail.offset + 1; index <= raft_last_index(raft); index++) {
+        struct raft_entry *entry = logGet(raft->legacy.log, index);
+        CHECK(entry != NULL);
+        if (entry->batch != block) {
+            raft_free(block);
+            block = entry->batch;
+        }
+        if (block != NULL) { /* a sole voter may have appended an entry since */
+            struct raft_entry copy;
+            CHECK(entryCopy(entry, &copy) == 0);
+            *entry = copy;
+        }
+    }
+    raft_free(block);
 }
 
 /* Updates the guard's bookkeeping for a log that loses its entries from `index` on. Appends in

@@ -1,5 +1,6 @@
 /* The guard's filter for received messages: the workarounds L1 to L4, L9, L10, "returning",
- * "votes", "removed" and "results". It also notes the answers that "repeats" depends on. */
+ * "compacted", "votes", "removed" and "results". It also notes the answers that "repeats" depends
+ * on. */
 #include "raft/guard/guard_internal.h"
 
 #include <string.h>
@@ -76,9 +77,31 @@ static bool guard_denies_committed(const struct guard *guard,
     return denies;
 }
 
+/* Turns a message that continues from a compacted entry into a heartbeat at the snapshot, which
+ * this node acknowledges ("compacted"). The leader then continues from there. Returns false if the
+ * message must be dropped instead: its commit index does not show that the leader has the
+ * snapshot's last entry. Such a message is an old one, or comes from a leader that has lost
+ * entries. */
+static bool guard_skip_compacted(const struct guard *guard, struct raft_message *message)
+{
+    const struct raft *raft = guard_raft(guard);
+    const struct raft_trail *trail = &raft->trail;
+    struct raft_append_entries *append = &message->append_entries;
+    if (trail->offset == 0 || append->prev_log_index > trail->offset ||
+        append->prev_log_index == trail->snapshot.index || append->term < raft->current_term ||
+        !guard_has_workaround(guard, GUARD_WORKAROUND_COMPACTED)) {
+        return true;
+    }
+    guard_message_clear(message);
+    append->prev_log_index = trail->snapshot.index;
+    append->prev_log_term = trail->snapshot.term;
+    return append->leader_commit >= trail->snapshot.index;
+}
+
 /* Passes one AppendEntries to libraft, corrected so that it cannot lower the commit index (L1). If
  * it contradicts committed entries, stops the node instead and returns false. Also returns false if
- * it drops a message that libraft cannot take yet ("returning"); the leader sends that again. */
+ * it drops a message that libraft cannot take ("compacted", "returning"); the leader sends again.
+ */
 static bool guard_deliver_append(struct guard *guard, struct raft_message *message)
 {
     struct raft *raft = guard_raft(guard);
@@ -86,6 +109,9 @@ static bool guard_deliver_append(struct guard *guard, struct raft_message *messa
     if (guard_denies_committed(guard, append)) {
         guard_message_clear(message);
         guard_fail_contradicted(guard);
+        return false;
+    }
+    if (!guard_skip_compacted(guard, message)) {
         return false;
     }
     if (append->n_entries > 0 && guard_has_workaround(guard, GUARD_WORKAROUND_RETURNING)) {
