@@ -305,3 +305,22 @@ void bed_write(struct disk_bed *node, unsigned count, size_t len)
         bed_run_until_applied(node, node->applied + 1);
     }
 }
+
+void bed_receive_snapshot(struct disk_bed *node)
+{
+    struct raft_message message = {
+        .type = RAFT_INSTALL_SNAPSHOT, .server_id = 2, .server_address = "2"};
+    struct raft_install_snapshot *install = &message.install_snapshot;
+    install->version = 1;
+    install->term = raft_current_term(&node->raft) + 1;
+    install->last_index = raft_last_index(&node->raft) + 10;
+    install->last_term = install->term;
+    install->conf_index = 1;
+    raft_configuration_init(&install->conf);
+    CHECK(raft_configuration_add(&install->conf, 1, "1", RAFT_VOTER) == 0);
+    install->data.len = sizeof node->applied;
+    install->data.base = raft_calloc(1, install->data.len);
+    CHECK(install->data.base != NULL);
+    CHECK(guard_receive(node->guard, &message));
+    CHECK(node->raft.snapshot.installing);
+}

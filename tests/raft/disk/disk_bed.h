@@ -65,6 +65,9 @@ int bed_propose(struct disk_bed *node, size_t len);
 /* Propose so many entries, one after the other has been applied. */
 void bed_write(struct disk_bed *node, unsigned count, size_t len);
 
+/* A new leader sends a snapshot that ends ten entries behind this node's log. */
+void bed_receive_snapshot(struct disk_bed *node);
+
 /* Run the loop until so many entries are applied; for at most ten seconds. */
 void bed_run_until_applied(struct disk_bed *node, uint64_t applied);
 void bed_run_ms(struct disk_bed *node, uint64_t ms);

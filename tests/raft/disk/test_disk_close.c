@@ -119,25 +119,6 @@ UNIT_WITH(test_disk__stops_while_a_snapshot_is_stored, bed_make_dir, bed_remove_
     bed_destroy(node);
 }
 
-static void receive_snapshot(struct disk_bed *node)
-{
-    struct raft_message message = {
-        .type = RAFT_INSTALL_SNAPSHOT, .server_id = 2, .server_address = "2"};
-    struct raft_install_snapshot *install = &message.install_snapshot;
-    install->version = 1;
-    install->term = raft_current_term(&node->raft) + 1;
-    install->last_index = raft_last_index(&node->raft) + 10;
-    install->last_term = install->term;
-    install->conf_index = 1;
-    raft_configuration_init(&install->conf);
-    assert_int_equal(raft_configuration_add(&install->conf, 1, "1", RAFT_VOTER), 0);
-    install->data.len = sizeof node->applied;
-    install->data.base = raft_calloc(1, install->data.len);
-    assert_non_null(install->data.base);
-    assert_true(guard_receive(node->guard, &message));
-    assert_true(node->raft.snapshot.installing);
-}
-
 UNIT_WITH(test_disk__stops_while_a_snapshot_is_installed, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
@@ -147,7 +128,7 @@ UNIT_WITH(test_disk__stops_while_a_snapshot_is_installed, bed_make_dir, bed_remo
     for (unsigned turns = 0; turns < TURNS; turns++) {
         bed_start(node);
         bed_write(node, 3, 104);
-        receive_snapshot(node);
+        bed_receive_snapshot(node);
         stop_after(node, turns);
         assert_int_equal(count_descriptors(), descriptors);
     }
