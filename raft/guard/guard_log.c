@@ -206,10 +206,10 @@ void guard_fail_contradicted(struct guard *guard)
     }
     char detail[320];
     (void)snprintf(detail, sizeof(detail),
-                   "the leader's log contradicts committed entries (up to %llu): voters lost data "
-                   "or were rolled back. Unless this node was one of them, it has the only good "
-                   "copy: keep its data directory, stop all nodes, run `tenure cluster recover "
-                   "--yes-i-know` here, and let the others join with empty directories",
+                   "the leader's log contradicts committed entries (up to %llu). Either this "
+                   "node's log is wrong, or other voters lost data and it has the only good copy. "
+                   "Keep its data directory. Before you recover or replace a node, read \"A "
+                   "damaged or rolled-back log\" in the manual's disasters.md",
                    guard_committed_index(guard));
     guard_fail(guard, STATUS_CORRUPT, detail);
 }

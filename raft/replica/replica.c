@@ -419,10 +419,9 @@ static enum status load_identity(struct disk *disk, struct disk_identity *out_id
     enum status status = disk_identity_load(disk, out_identity, out_detail);
     if (status == STATUS_OK && disk_marked(disk, DISK_MARK_CONTRADICTED)) {
         (void)snprintf(out_detail->text, sizeof out_detail->text,
-                       "contradicted: a leader lacked entries committed here. Unless this node "
-                       "was rolled back to an older copy, it has the only good copy: stop all "
-                       "nodes, run `tenure cluster recover --yes-i-know` here, and let the "
-                       "others join with empty directories");
+                       "contradicted: a leader lacked entries committed here. Either this node's "
+                       "log is wrong, or other voters lost data and it has the only good copy. "
+                       "Read \"A damaged or rolled-back log\" in the manual's disasters.md");
         return STATUS_CORRUPT;
     }
     return status == STATUS_UNINITIALISED ? STATUS_OK : status;

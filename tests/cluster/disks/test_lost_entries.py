@@ -257,7 +257,7 @@ def expect_refusal(sound, before):
     sound.start()
     wait_until(lambda: sound.process.poll() is not None, "the sound node refuses to follow", 8.0)
     code, sound.process = sound.process.returncode, None
-    check(code == 3 and "only good copy" in sound.tail(1) and "empty directories" in sound.tail(1),
+    check(code == 3 and "only good copy" in sound.tail(1) and "recover --" not in sound.tail(1),
           f"exit {code}: {sound.tail(3)}")
     check(log_files(sound) == before, "its log or its snapshots have changed")
 
