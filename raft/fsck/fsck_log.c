@@ -211,15 +211,45 @@ static void segment_drop(struct check *check, struct segment *segment, const cha
     segment->dropped = true;
 }
 
+/* Returns the term of a segment's first entry, or 0 if its first batch is unreadable or damaged. */
+static uint64_t first_term(struct check *check, const struct segment *segment)
+{
+    struct content content;
+    if (check_read_file(check, segment->name, &content) != STATUS_OK) {
+        return 0;
+    }
+    const char *why;
+    bool intact =
+        content.len > SEGMENT_HEADER_LEN && batch_len(&content, SEGMENT_HEADER_LEN, &why) > 0;
+    uint64_t term =
+        intact ? bytes_load_u64(content.base + SEGMENT_HEADER_LEN + BATCH_PREAMBLE_LEN) : 0;
+    free(content.base);
+    return term;
+}
+
+/* Returns true if the shorter of two segments that begin at one index may be the real log. That is
+ * so if an earlier release has forgotten a truncation there ("lost cuts"): the two then begin with
+ * different entries, and only the watermark can show which is the stale one. */
+static bool may_replace(struct check *check, const struct segment *shorter,
+                        const struct segment *longer)
+{
+    if (shorter->last < check->options->watermark) {
+        return false;
+    }
+    uint64_t term = first_term(check, shorter);
+    return term != 0 && term != first_term(check, longer);
+}
+
 /* Schedules the leftover of an interrupted truncation for removal. A truncation writes the shorter
- * segment a-c, then removes a-b and what follows. While a-b exists, the truncation has not taken
- * effect and the log is unchanged. */
+ * segment a-c, and then removes a-b. While a-b exists, the truncation has not taken effect. Any
+ * other overlap stays, and choose_closed() refuses it. */
 static void drop_truncated_copies(struct check *check)
 {
     for (size_t idx = 0; idx + 1 < check->segment_count; idx++) {
         struct segment *shorter = &check->segments[idx];
         const struct segment *longer = &check->segments[idx + 1];
-        if (!shorter->open && !longer->open && shorter->first == longer->first) {
+        if (!shorter->open && !longer->open && shorter->first == longer->first &&
+            !may_replace(check, shorter, longer)) {
             segment_drop(check, shorter, "left over from an interrupted log truncation");
         }
     }
