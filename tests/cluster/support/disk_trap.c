@@ -116,10 +116,10 @@ static int held_outcome;
 static void read_fault(const char *text)
 {
     char kind[16] = "";
-    char call[16] = "";
+    char call[48] = "";
     char lasts = ' ';
     if (text == NULL ||
-        (sscanf(text, "%15[a-z]/%15[a-z,]@%lu%c", kind, call, &fault_at, &lasts) < 3 &&
+        (sscanf(text, "%15[a-z]/%47[a-z,]@%lu%c", kind, call, &fault_at, &lasts) < 3 &&
          sscanf(text, "%15[a-z]@%lu%c", kind, &fault_at, &lasts) < 2)) {
         return;
     }
