@@ -1,6 +1,6 @@
 /* One queue of operations in the order of submission. Each has an event on the clock that makes it
- * due; what is due at the head of the queue completes. An operation that was cancelled stays
- * allocated until its event has run. */
+ * due; it completes when nothing is ahead of it that it must wait for. An operation that was
+ * cancelled stays allocated until its event has run. */
 #include "tests/raft/fake_disk.h"
 
 #include <stdio.h>
@@ -21,6 +21,7 @@ enum op_kind_fake {
     OP_APPEND,
     OP_PUT,
     OP_GET,
+    OP_TRUNCATE, /* only with `has_pool` */
 };
 
 struct op_fake {
@@ -30,6 +31,7 @@ struct op_fake {
     enum op_kind_fake kind;
     uint64_t ticket;
     bool due;
+    bool may_be_overtaken;
     bool complete;
     unsigned tick_ms;
     struct raft_io_append *append;
@@ -258,18 +260,29 @@ static void complete_append(struct fake_disk *disk, struct op_fake *op)
     op->append->cb(op->append, code);
 }
 
+static void stable_put(struct fake_disk *disk, const struct op_fake *op)
+{
+    fake_disk_set_snapshot(disk, op->snapshot);
+    raft_index index = op->snapshot->index;
+    if (op->trailing == 0) {
+        stable_drop_from(disk, 0);
+        disk->first_index = index + 1;
+    } else if (index > op->trailing) {
+        stable_drop_before(disk, index - op->trailing + 1);
+    }
+}
+
+static void stable_truncate(struct fake_disk *disk, raft_index index)
+{
+    CHECK(index >= disk->first_index);
+    stable_drop_from(disk, (size_t)(index - disk->first_index));
+}
+
 static void complete_put(struct fake_disk *disk, struct op_fake *op)
 {
     int code = fake_take_failure(disk, FAKE_DISK_CALL_SNAPSHOT_PUT_DONE);
     if (code == 0) {
-        fake_disk_set_snapshot(disk, op->snapshot);
-        raft_index index = op->snapshot->index;
-        if (op->trailing == 0) {
-            stable_drop_from(disk, 0);
-            disk->first_index = index + 1;
-        } else if (index > op->trailing) {
-            stable_drop_before(disk, index - op->trailing + 1);
-        }
+        stable_put(disk, op);
     }
     op->put->cb(op->put, code);
 }
@@ -287,16 +300,40 @@ static void complete_get(struct fake_disk *disk, struct op_fake *op)
     op->get->cb(op->get, snapshot, code);
 }
 
-/* Complete what is due at the head of the queue. */
+static bool queue_has(const struct fake_disk *disk, enum op_kind_fake kind)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &disk->queue)
+    {
+        if (CONTAINER_OF(link, struct op_fake, link)->kind == kind) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the first operation that is due and need not wait for an earlier one, or NULL. */
+static struct op_fake *queue_next_due(const struct fake_disk *disk)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &disk->queue)
+    {
+        struct op_fake *op = CONTAINER_OF(link, struct op_fake, link);
+        if (op->due || !op->may_be_overtaken) {
+            return op->due ? op : NULL;
+        }
+    }
+    return NULL;
+}
+
+/* Completes every operation that can complete now. */
 static void fake_drain(struct fake_disk *disk)
 {
     while (!disk->stalled && !disk->starved && disk->booted && !disk->crashed) {
-        struct list *link = list_first(&disk->queue);
-        if (link == NULL) {
-            return;
-        }
-        struct op_fake *op = CONTAINER_OF(link, struct op_fake, link);
-        if (!op->due) {
+        struct op_fake *op = queue_next_due(disk);
+        if (op == NULL) {
             return;
         }
         list_remove(&op->link);
@@ -305,8 +342,10 @@ static void fake_drain(struct fake_disk *disk)
             complete_append(disk, op);
         } else if (op->kind == OP_PUT) {
             complete_put(disk, op);
-        } else {
+        } else if (op->kind == OP_GET) {
             complete_get(disk, op);
+        } else {
+            stable_truncate(disk, op->first_index);
         }
         list_remove(&op->all_link);
         free(op);
@@ -356,9 +395,13 @@ static void op_submit(struct op_fake *op, uint64_t min_ns, uint64_t max_ns)
     if (sync_ns != 0 && disk->last_due_ns <= now_ns + sync_ns) { /* the last write has begun */
         due_ns = max_u64(now_ns, disk->last_due_ns) + sync_ns;
     }
-    disk->last_due_ns = max_u64(disk->last_due_ns, due_ns);
+    due_ns = max_u64(disk->last_due_ns, due_ns);
+    op->may_be_overtaken = disk->timing.has_pool && (op->kind == OP_GET || op->trailing > 0);
+    if (!op->may_be_overtaken) {
+        disk->last_due_ns = due_ns;
+    }
     list_append(&disk->queue, &op->link);
-    disk->env.schedule(disk->env.ctx, disk->last_due_ns, on_due, op);
+    disk->env.schedule(disk->env.ctx, due_ns, on_due, op);
 }
 
 /* --- the raft_io ------------------------------------------------------------------------------ */
@@ -512,6 +555,9 @@ static int fake_append(struct raft_io *io, struct raft_io_append *req,
                        const struct raft_entry entries[], unsigned n, raft_io_append_cb cb)
 {
     struct fake_disk *disk = disk_of(io);
+    if (disk->timing.has_pool && queue_has(disk, OP_TRUNCATE)) {
+        return RAFT_BUSY;
+    }
     int code = fake_take_failure(disk, FAKE_DISK_CALL_APPEND);
     if (code != 0) {
         return code;
@@ -528,15 +574,24 @@ static int fake_append(struct raft_io *io, struct raft_io_append *req,
     return 0;
 }
 
-/* Mostly for nothing, as in raft_uv; else it takes effect with the append that follows. */
+/* Mostly for nothing, as in raft_uv. Without `has_pool` it takes effect with the next append. */
 static int fake_truncate(struct raft_io *io, raft_index index)
 {
     struct fake_disk *disk = disk_of(io);
     int code = fake_take_failure(disk, FAKE_DISK_CALL_TRUNCATE);
-    if (code == 0 && index < disk->next_index) {
-        disk->next_index = index;
+    if (code != 0 || index >= disk->next_index) {
+        return code;
     }
-    return code;
+    if (disk->timing.has_pool) {
+        if (queue_has(disk, OP_TRUNCATE) || queue_has(disk, OP_PUT)) {
+            return RAFT_BUSY;
+        }
+        struct op_fake *op = op_create(disk, OP_TRUNCATE);
+        op->first_index = index;
+        op_submit(op, disk->timing.snapshot_ns_min, disk->timing.snapshot_ns_max);
+    }
+    disk->next_index = index;
+    return 0;
 }
 
 static int fake_snapshot_put(struct raft_io *io, unsigned trailing,
@@ -606,7 +661,7 @@ static void fake_close(struct raft_io *io, raft_io_close_cb cb)
             op->append->cb(op->append, RAFT_CANCELED);
         } else if (op->kind == OP_PUT) {
             op->put->cb(op->put, RAFT_CANCELED);
-        } else {
+        } else if (op->kind == OP_GET) {
             op->get->cb(op->get, stable_snapshot_read(disk), 0);
         }
         if (op->due) {
@@ -694,6 +749,19 @@ struct raft_io *fake_disk_boot(struct fake_disk *disk)
     return &disk->io;
 }
 
+/* Lets a snapshot or a truncation that a crash interrupts reach the disk, half of the time. */
+static void crash_pool_work(struct fake_disk *disk, const struct op_fake *op)
+{
+    if (disk->starved || disk->env.random(disk->env.ctx) % 2 == 0) {
+        return;
+    }
+    if (op->kind == OP_PUT) {
+        stable_put(disk, op);
+    } else {
+        stable_truncate(disk, op->first_index);
+    }
+}
+
 void fake_disk_crash(struct fake_disk *disk)
 {
     CHECK(disk->booted && !disk->crashed);
@@ -706,7 +774,10 @@ void fake_disk_crash(struct fake_disk *disk)
     LIST_FOR_EACH(link, after, &disk->queue)
     {
         const struct op_fake *op = CONTAINER_OF(link, struct op_fake, link);
-        if (op->kind == OP_GET) {
+        if (disk->timing.has_pool && (op->kind == OP_PUT || op->kind == OP_TRUNCATE)) {
+            crash_pool_work(disk, op);
+        }
+        if (op->kind == OP_GET || op->may_be_overtaken) {
             continue;
         }
         bool follows = op->first_index <= disk->first_index + disk->entry_count;
@@ -800,8 +871,8 @@ void fake_disk_copy(struct fake_disk *disk, const struct fake_disk *from)
 
 void fake_disk_cut(struct fake_disk *disk, raft_index last_index)
 {
-    CHECK(!disk->booted && last_index + 1 >= disk->first_index);
-    stable_drop_from(disk, (size_t)(last_index + 1 - disk->first_index));
+    CHECK(!disk->booted);
+    stable_truncate(disk, last_index + 1);
 }
 
 raft_term fake_disk_term(const struct fake_disk *disk)
@@ -853,15 +924,7 @@ unsigned fake_disk_snapshot_reads(const struct fake_disk *disk)
 
 bool fake_disk_is_reading_snapshot(const struct fake_disk *disk)
 {
-    struct list *link;
-    struct list *after;
-    LIST_FOR_EACH(link, after, &disk->queue)
-    {
-        if (CONTAINER_OF(link, struct op_fake, link)->kind == OP_GET) {
-            return true;
-        }
-    }
-    return false;
+    return queue_has(disk, OP_GET);
 }
 
 struct slice fake_disk_snapshot(const struct fake_disk *disk)

@@ -6,8 +6,8 @@
  *
  * What is stable (term, vote, log, snapshot) lives in the disk and survives; what a process would
  * lose lives in the raft_io and goes with crash or close. Writes complete in the order of their
- * submission, after random times from the environment. It sends and receives nothing: a guard in
- * front of it does. Any number of them may run on one clock. */
+ * submission (but see `has_pool`), after random times from the environment. It sends and receives
+ * nothing: a guard in front of it does. Any number of them may run on one clock. */
 #ifndef TESTS_RAFT_FAKE_DISK_H_
 #define TESTS_RAFT_FAKE_DISK_H_
 
@@ -37,6 +37,12 @@ struct fake_disk_timing {
     /* If not 0, each write of the term, the vote or entries takes this long. Entries that arrive
      * during a write share the next one, as in libraft's backend. */
     uint64_t sync_ns;
+    /* If true, the disk behaves like the real backend, whose thread pool works beside the appends:
+     * - Appends overtake the reading of a snapshot, and the writing of the node's own.
+     * - A crash may leave a snapshot whose write was not reported yet.
+     * - A truncation takes as long as a snapshot, and appends get RAFT_BUSY meanwhile.
+     * - A truncation gets RAFT_BUSY while another one runs or a snapshot is being written. */
+    bool has_pool;
 };
 
 /* What can be made to fail. */
