@@ -615,6 +615,9 @@ static void raft_settings(struct replica *replica)
  * TRAILING_ENTRIES_MIN, so that a briefly absent follower needs no snapshot. */
 unsigned replica_trailing_entries(const struct replica_config *config, uint64_t entry_len)
 {
+    if (config->trailing_entries != 0) {
+        return config->trailing_entries;
+    }
     uint64_t entries = TRAILING_BYTES / max_u64(1, entry_len);
     entries = min_u64(entries, min_u64(config->snapshot_entries, TRAILING_ENTRIES_MAX));
     return (unsigned)max_u64(entries, TRAILING_ENTRIES_MIN);

@@ -8,6 +8,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_pauses.h"
 #include "tests/sim/sim_trust.h"
+#include "tests/sim/sim_unequal.h"
 
 #define RESTART_MS_MAX  2000u
 #define LONG_RESTART_MS 9000u /* now and then: the log it needs is gone meanwhile */
@@ -53,6 +54,8 @@ enum fault_kind {
     FAULT_ROTATION, /* somebody wants other keys, only where nodes speak TLS */
     FAULT_ORDER,    /* about members, only where the configuration asks for them */
     FAULT_SPLIT,    /* the leader and one peer from all others, only in runs about reads */
+    FAULT_LOSS,     /* as ONE_WAY, but what waited is lost; only where nodes are unequal */
+    FAULT_BEHIND,   /* a follower is isolated, and what waited is lost; likewise */
     FAULT_COUNT,
 };
 
@@ -80,7 +83,10 @@ static bool is_calm(const struct sim *sim);
 static void see_behind(struct sim *sim);
 static void schedule(struct sim *sim);
 static void on_fault(void *arg);
+static void on_aimed(void *arg);
+static void inject(struct fault *fault);
 static enum fault_kind choose(struct sim *sim);
+static unsigned weight_of(const struct sim *sim, unsigned kind);
 static struct sim_node *victim(struct sim *sim);
 static bool begin(struct fault *fault);
 static bool begin_process(struct fault *fault);
@@ -179,6 +185,7 @@ void sim_faults_disk_normal(struct sim_node *node)
         .snapshot_ns_max = 20000000,
         .term_ns_max = 2 * SIM_MS,
     };
+    sim_unequal_adjust_disk(node, &timing);
     fake_disk_set_timing(node->disk, &timing);
     fake_disk_set_capacity(node->disk, DISK_NORMAL_KIB);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_NONE, 0); /* first: what waited comes back now */
@@ -210,10 +217,19 @@ void sim_faults_set_delays(struct sim *sim, unsigned syncing, uint64_t sync_ms, 
 
 void sim_faults_begin(struct sim *sim)
 {
+    sim_unequal_begin(sim);
     if (sim->config.faults) {
         schedule(sim);
     }
     sim_pauses_begin(sim);
+}
+
+void sim_faults_aim(struct sim *sim, unsigned a, unsigned b, uint64_t after_ns)
+{
+    struct fault *fault = malloc(sizeof *fault);
+    CHECK(fault != NULL);
+    *fault = (struct fault){.sim = sim, .epoch = sim->faults->epoch, .a = a, .b = b};
+    fake_clock_schedule(&sim->clock, sim->clock.now_ns + after_ns, on_aimed, fault);
 }
 
 void sim_faults_look(struct sim *sim)
@@ -226,7 +242,7 @@ void sim_faults_look(struct sim *sim)
     }
     int leader = sim_leader(sim);
     uint64_t term = leader < 0 ? 0 : sim->nodes[leader].view.term;
-    if (term == 0 || term != sim->calm_term || !is_calm(sim)) {
+    if (term == 0 || term != sim->calm_term || !is_calm(sim) || sim_unequal_is_slow(sim)) {
         sim->disturbed_ns = sim->clock.now_ns;
         sim->calm_term = term;
     }
@@ -278,6 +294,7 @@ void sim_faults_stopped(struct sim_node *node)
 void sim_faults_heal(struct sim *sim)
 {
     sim->faults->epoch++;
+    sim_unequal_end(sim);
     sim_pauses_end(sim);
     sim_note(sim, "heal", sim->faults->count, 0);
     for (unsigned a = 0; a < sim->config.nodes; a++) {
@@ -329,6 +346,25 @@ static void on_fault(void *arg)
     fault->a = node->idx;
     uint64_t others = max_u64(sim->config.nodes, 2) - 1;
     fault->b = (unsigned)((node->idx + 1 + rng_below(&sim->rng, others)) % sim->config.nodes);
+    inject(fault);
+}
+
+static void on_aimed(void *arg)
+{
+    struct fault *fault = arg;
+    struct sim *sim = fault->sim;
+    if (sim->faults == NULL || fault->epoch != sim->faults->epoch) {
+        free(fault);
+        return;
+    }
+    fault->kind = choose(sim);
+    inject(fault);
+}
+
+/* Begins the fault and schedules its end. Takes `fault`. */
+static void inject(struct fault *fault)
+{
+    struct sim *sim = fault->sim;
     if (!begin(fault)) {
         free(fault);
         return;
@@ -352,6 +388,23 @@ static enum fault_kind choose(struct sim *sim)
     if (sim->config.orders && rng_chance(&sim->rng, 250)) {
         return FAULT_ORDER;
     }
+    if (sim->config.unequal && rng_chance(&sim->rng, 400)) {
+        return FAULT_BEHIND;
+    }
+    unsigned sum = 0;
+    for (unsigned kind = 0; kind < FAULT_COUNT; kind++) {
+        sum += weight_of(sim, kind);
+    }
+    uint64_t dice = rng_below(&sim->rng, sum);
+    unsigned kind = 0;
+    while (dice >= weight_of(sim, kind)) {
+        dice -= weight_of(sim, kind++);
+    }
+    return (enum fault_kind)kind;
+}
+
+static unsigned weight_of(const struct sim *sim, unsigned kind)
+{
     static const unsigned weights[FAULT_COUNT] = {
         [FAULT_KILL] = 20,     [FAULT_KILL_ALL] = 4,   [FAULT_PAUSE] = 14,
         [FAULT_CUT] = 8,       [FAULT_ONE_WAY] = 8,    [FAULT_ISOLATE] = 8,
@@ -359,18 +412,13 @@ static enum fault_kind choose(struct sim *sim)
         [FAULT_CROWDED] = 6,   [FAULT_DISK_STALL] = 6, [FAULT_DISK_SLOW] = 5,
         [FAULT_DISK_FULL] = 5, [FAULT_DISK_ERROR] = 4, [FAULT_DISK_LOST] = 3,
         [FAULT_STRANDED] = 8,  [FAULT_FLAPPING] = 6,   [FAULT_SECLUDED] = 2,
-        [FAULT_ROTATION] = 8,
+        [FAULT_ROTATION] = 8,  [FAULT_LOSS] = 16,
     };
-    unsigned sum = 0;
-    for (unsigned kind = 0; kind < FAULT_COUNT; kind++) {
-        sum += weights[kind];
+    if (kind == FAULT_LOSS && !sim->config.unequal) {
+        return 0;
     }
-    uint64_t dice = rng_below(&sim->rng, sum);
-    unsigned kind = 0;
-    while (dice >= weights[kind]) {
-        dice -= weights[kind++];
-    }
-    return (enum fault_kind)kind;
+    unsigned weight = weights[kind] * sim_unequal_fault_factor(sim, kind);
+    return kind == FAULT_KILL && weight == 0 ? 1 : weight; /* so the sum is never 0 */
 }
 
 /* The leader half of the time: most that can go wrong goes wrong there. */
@@ -400,8 +448,15 @@ static bool begin(struct fault *fault)
     case FAULT_DEAF:
     case FAULT_SLOW_WAY:
     case FAULT_CROWDED:
+    case FAULT_LOSS:
         if (fault->sim->config.nodes < 2) {
             return false;
+        }
+        begin_network(fault, 1);
+        return true;
+    case FAULT_BEHIND:
+        if (sim_leader(fault->sim) == (int)fault->a) {
+            fault->a = fault->b;
         }
         begin_network(fault, 1);
         return true;
@@ -531,6 +586,7 @@ static bool begin_disk(struct fault *fault)
         .snapshot_ns_min = 100 * SIM_MS,
         .snapshot_ns_max = 900 * SIM_MS,
         .term_ns_max = 300 * SIM_MS,
+        .has_pool = fault->sim->config.unequal,
     };
     node->disk_odd = true;
     if (fault->kind == FAULT_DISK_STALL) {
@@ -557,12 +613,14 @@ static void begin_network(struct fault *fault, int by)
             bool back = from == fault->b && to == fault->a;
             bool pair = fault->kind == FAULT_CUT || fault->kind == FAULT_STRANDED ||
                         fault->kind == FAULT_FLAPPING;
+            bool one_way = fault->kind == FAULT_ONE_WAY || fault->kind == FAULT_LOSS;
+            bool alone = fault->kind == FAULT_ISOLATE || fault->kind == FAULT_BEHIND;
             bool across =
                 (from == fault->a || from == fault->b) != (to == fault->a || to == fault->b);
-            bool cut = (pair && (there || back)) || (fault->kind == FAULT_ONE_WAY && there) ||
+            bool cut = (pair && (there || back)) || (one_way && there) ||
                        (fault->kind == FAULT_SPLIT && across) ||
                        (fault->kind == FAULT_DEAF && to == fault->a) ||
-                       (fault->kind == FAULT_ISOLATE && (from == fault->a || to == fault->a)) ||
+                       (alone && (from == fault->a || to == fault->a)) ||
                        (fault->kind == FAULT_SECLUDED && !there && !back &&
                         (from == fault->a || to == fault->a));
             struct sim_way *way = &sim->network.ways[from][to];
@@ -618,6 +676,16 @@ static void end(const struct fault *fault)
         return;
     case FAULT_PAUSE:
         resume(node);
+        return;
+    case FAULT_BEHIND:
+        for (unsigned peer = 0; peer < fault->sim->config.nodes; peer++) {
+            sim_network_reset(fault->sim, fault->a, peer);
+        }
+        begin_network(&copy, -1);
+        return;
+    case FAULT_LOSS:
+        sim_network_reset(fault->sim, fault->a, fault->b);
+        begin_network(&copy, -1);
         return;
     case FAULT_CUT:
     case FAULT_ONE_WAY:

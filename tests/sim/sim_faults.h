@@ -29,6 +29,8 @@ void sim_faults_set_delays(struct sim *sim, unsigned syncing, uint64_t sync_ms, 
 bool sim_faults_from_birth(const struct sim *sim);
 
 void sim_faults_begin(struct sim *sim);
+/* After `after_ns`, a fault of a drawn kind hits node `a`, or its way to node `b`. */
+void sim_faults_aim(struct sim *sim, unsigned a, unsigned b, uint64_t after_ns);
 /* Note whether anything is wrong now (sim->disturbed_ns), and which nodes have no table. */
 void sim_faults_look(struct sim *sim);
 /* A node ended by itself after a fault of its disk. */
