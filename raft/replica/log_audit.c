@@ -20,10 +20,14 @@
 #define LEADER_QUERIES_MAX 3u
 #define REPORT_WAIT_NS     (500ull * NS_PER_MS)
 
-/* The last entry of a voter's log, as that voter reported it after this node found that its own log
- * may lack acknowledged entries. */
+/* A node warns if there is no leader this long after all voters have reported. That is several
+ * election timeouts. */
+#define STANDSTILL_NS (10ull * NS_PER_S)
+
+/* The entry that a candidate's log must reach, as a member reported it after this node found that
+ * its own log may lack acknowledged entries. */
 struct log_end {
-    uint64_t node_id; /* The voter's id; 0 if the slot is unused. */
+    uint64_t node_id; /* The member's id; 0 if the slot is unused. */
     raft_term term;
     raft_index index;
 };
@@ -39,6 +43,13 @@ struct log_audit {
     uint64_t poll_ns;
     /* Where each member's log ends, indexed by its position in the configuration. */
     struct log_end ends[REPLICA_MEMBERS_MAX];
+    uint64_t round_ns; /* When a voter last reported for the first time. */
+    bool warned;       /* True once this node has logged a standstill since then. */
+
+    /* The term of the last leader whose AppendEntries this process has received, and the highest
+     * commit index in them. */
+    raft_term append_term;
+    raft_index append_commit;
 
     /* The leader whose log was last compared with ours, or is being compared; 0 if none. */
     uint64_t leader_id;
@@ -55,14 +66,18 @@ static bool audit_refilled(const struct log_audit *audit);
 static void audit_poll_voters(struct log_audit *audit);
 static void audit_note_end(struct log_audit *audit, struct log_end end);
 static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index);
+static void audit_warn_of_standstill(struct log_audit *audit);
+static bool log_end_exceeds(const struct log_end *end, raft_term term, raft_index index);
 static bool audit_admits_append(struct log_audit *audit, const struct raft_message *message);
 static bool audit_meet_leader(struct log_audit *audit, uint64_t peer_id, raft_term term);
 static void audit_send_query(struct log_audit *audit, uint64_t peer_id);
 static void audit_send_report(struct log_audit *audit, uint64_t peer_id, raft_index index,
                               bool regressed);
+static raft_index audit_reported_index(const struct log_audit *audit);
 static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
                               const struct message_log_report *report);
 static uint32_t audit_fingerprint(const struct log_audit *audit, raft_index index, unsigned back);
+static bool configuration_has_voter(const struct raft_configuration *configuration, raft_id id);
 
 struct log_audit *log_audit_create(struct replica *replica)
 {
@@ -189,6 +204,7 @@ void log_audit_turn(struct log_audit *audit, uint64_t now_ns)
     if (!led && now_ns >= audit->poll_ns) {
         audit->poll_ns = now_ns + POLL_PERIOD_NS;
         audit_poll_voters(audit);
+        audit_warn_of_standstill(audit);
     }
 }
 
@@ -246,9 +262,15 @@ static void audit_note_end(struct log_audit *audit, struct log_end end)
     const struct raft_configuration *configuration = &audit->replica->raft.configuration;
     CHECK(configuration->n <= REPLICA_MEMBERS_MAX);
     for (unsigned idx = 0; idx < configuration->n; idx++) {
-        if (configuration->servers[idx].id == end.node_id) {
-            audit->ends[idx] = end;
+        if (configuration->servers[idx].id != end.node_id) {
+            continue;
         }
+        if (configuration->servers[idx].role == RAFT_VOTER &&
+            audit->ends[idx].node_id != end.node_id) {
+            audit->round_ns = audit->replica->now_ns;
+            audit->warned = false;
+        }
+        audit->ends[idx] = end;
     }
 }
 
@@ -264,12 +286,45 @@ static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_
         if (server->role != RAFT_VOTER || server->id == raft->id) {
             continue;
         }
-        if (end->node_id != server->id || end->term > term ||
-            (end->term == term && end->index > index)) {
+        if (end->node_id != server->id || log_end_exceeds(end, term, index)) {
             return false;
         }
     }
     return true;
+}
+
+/* A non-voter does not campaign, so nobody is elected if only it has entries that a candidate must
+ * have. The operator then needs to know which node that is. */
+static void audit_warn_of_standstill(struct log_audit *audit)
+{
+    struct replica *replica = audit->replica;
+    const struct raft *raft = &replica->raft;
+    if (audit->warned || replica->now_ns < audit->round_ns + STANDSTILL_NS) {
+        return;
+    }
+    struct log_end best = {.term = guard_log_term(replica->guard), .index = raft->last_stored};
+    for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
+        const struct log_end *end = &audit->ends[idx];
+        if (end->node_id == raft->configuration.servers[idx].id &&
+            log_end_exceeds(end, best.term, best.index)) {
+            best = *end;
+        }
+    }
+    if (best.node_id != 0 && audit_may_elect(audit, best.term, best.index)) {
+        audit->warned = true;
+        replica_log(replica, 1,
+                    "event=log_incomplete node=%016" PRIx64
+                    " reported_index=%llu: all voters have reported, but there is no leader; that "
+                    "node has the most recent log; if it runs and no longer votes, stop all nodes "
+                    "and recover from it",
+                    best.node_id, best.index);
+    }
+}
+
+/* Returns true if `end` is more recent than a log that ends at `term` and `index`. */
+static bool log_end_exceeds(const struct log_end *end, raft_term term, raft_index index)
+{
+    return end->term > term || (end->term == term && end->index > index);
 }
 
 /* --- the leader's log */
@@ -283,6 +338,13 @@ static bool audit_admits_append(struct log_audit *audit, const struct raft_messa
     if (append->term >= replica->raft.current_term && append->term != audit->refill_term) {
         audit->refill_term = append->term;
         audit->refill_index = max_u64(append->prev_log_index, append->leader_commit);
+    }
+    if (append->term > audit->append_term) {
+        audit->append_term = append->term;
+        audit->append_commit = 0;
+    }
+    if (append->term == audit->append_term) {
+        audit->append_commit = max_u64(audit->append_commit, append->leader_commit);
     }
     /* In a leader's first message, entries of a term that we already know may continue another log
      * than ours. They are dropped to wait for the report, and the leader sends them again. */
@@ -330,16 +392,15 @@ static void audit_send_report(struct log_audit *audit, uint64_t peer_id, raft_in
                               bool regressed)
 {
     struct replica *replica = audit->replica;
-    struct replica_view view;
-    replica_view(replica, &view);
+    raft_index last_index = audit_reported_index(audit);
     struct message message = {
         .kind = MESSAGE_KIND_LOG_REPORT,
         .log_report =
             {
-                .last_term = guard_entry_term(replica->guard, view.last_index),
-                .last_index = view.last_index,
+                .last_term = guard_entry_term(replica->guard, last_index),
+                .last_index = last_index,
                 .index = index,
-                .voter = view.role == ROLE_VOTER,
+                .voter = true, /* An older release would otherwise count this log as empty. */
                 .regressed = regressed,
             },
     };
@@ -347,6 +408,30 @@ static void audit_send_report(struct log_audit *audit, uint64_t peer_id, raft_in
         message.log_report.fingerprints[back] = audit_fingerprint(audit, index, back);
     }
     replica_links_send(replica, peer_id, &message);
+}
+
+/* Returns the index of the entry that a candidate's log must reach for the sake of this node's. A
+ * voter names its last entry, and is elected itself if no other log reaches that. A non-voter does
+ * not campaign, so it leaves out the entries that cannot have been committed with its help. */
+static raft_index audit_reported_index(const struct log_audit *audit)
+{
+    const struct guard *guard = audit->replica->guard;
+    struct raft *raft = &audit->replica->raft;
+    if (configuration_has_voter(&raft->configuration, raft->id)) {
+        return raft_last_index(raft);
+    }
+    raft_index index = max_u64(guard_committed_index(guard), raft->trail.snapshot.index);
+    index = max_u64(index, raft->configuration_committed_index);
+    /* A leader stops counting this node when it appends the demotion. Its messages from then on
+     * say how far it had committed. A node that has received none of them since its start must
+     * assume that all entries before the demotion are committed. */
+    raft_index demotion = raft->configuration_uncommitted_index;
+    if (demotion > index && configuration_has_voter(&raft->configuration_committed, raft->id)) {
+        bool knows_commit = guard_entry_term(guard, demotion) == audit->append_term;
+        index =
+            max_u64(index, min_u64(demotion - 1, knows_commit ? audit->append_commit : demotion));
+    }
+    return min_u64(index, raft_last_index(raft));
 }
 
 static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
@@ -360,11 +445,14 @@ static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
         }
         return;
     }
-    /* A node that does not know itself as a voter never campaigns, so its log must not be the one
-     * that a candidate has to reach. */
-    audit_note_end(audit, (struct log_end){.node_id = peer_id,
-                                           .term = report->voter ? report->last_term : 0,
-                                           .index = report->voter ? report->last_index : 0});
+    struct log_end end = {
+        .node_id = peer_id, .term = report->last_term, .index = report->last_index};
+    /* A non-voter of an older release reports its whole log. If it was demoted, its last entry is
+     * the demotion or a later one, and so was not committed with its help. Any other may be. */
+    if (!report->voter && end.index > 0) {
+        end.index--;
+    }
+    audit_note_end(audit, end);
     if (peer_id != audit->leader_id || report->index > guard_committed_index(replica->guard)) {
         return;
     }
@@ -384,4 +472,14 @@ static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
 static uint32_t audit_fingerprint(const struct log_audit *audit, raft_index index, unsigned back)
 {
     return index > back ? guard_fingerprint(audit->replica->guard, index - back) : 0;
+}
+
+static bool configuration_has_voter(const struct raft_configuration *configuration, raft_id id)
+{
+    for (unsigned idx = 0; idx < configuration->n; idx++) {
+        if (configuration->servers[idx].id == id) {
+            return configuration->servers[idx].role == RAFT_VOTER;
+        }
+    }
+    return false;
 }

@@ -11,6 +11,10 @@
  * Consensus-Based Storage" (FAST 2018). We know only that the lost entries were the last ones, so
  * we wait for all voters.
  *
+ * The other copy of a lost entry may be on a node that has been demoted since. Such a node does not
+ * campaign, so it reports only the entries that may be committed. If no voter has those, nobody is
+ * elected, and an operator must recover from that node.
+ *
  * A follower asks each leader whether it has the entries that the follower knows as committed. If
  * not, a majority has lost them, and the follower stops before they are replaced. It is marked as
  * *contradicted* and does not start again, since a later leader may not know its own log so far

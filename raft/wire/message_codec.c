@@ -26,7 +26,7 @@
 #define FLAG_GRANTED        4u /* in a vote result: the vote is granted */
 #define FLAG_OK             1u /* in a read confirmation result: the term is still current */
 #define FLAG_REFUSED        1u /* in a snapshot ack: the receiver refuses the transfer */
-/* In a log report (a node's description of its log, log_audit.h): the sender is a voter. */
+/* In a log report (a node's description of its log, log_audit.h): its field `voter`. */
 #define FLAG_VOTER 1u
 /* In a log report (log_audit.h) from the leader: the receiver has lost entries that it had
  * acknowledged. */
