@@ -30,6 +30,7 @@ struct log_end {
     uint64_t node_id; /* The member's id; 0 if the slot is unused. */
     raft_term term;
     raft_index index;
+    bool outdated; /* True if the report arrived before the current round began. */
 };
 
 struct log_audit {
@@ -43,7 +44,7 @@ struct log_audit {
     uint64_t poll_ns;
     /* Where each member's log ends, indexed by its position in the configuration. */
     struct log_end ends[REPLICA_MEMBERS_MAX];
-    uint64_t round_ns; /* When a voter last reported for the first time. */
+    uint64_t round_ns; /* When the current round of reports began. */
     bool warned;       /* True once this node has logged a standstill since then. */
 
     /* The term of the last leader whose AppendEntries this process has received, and the highest
@@ -65,6 +66,7 @@ static void audit_begin_waiting(struct log_audit *audit, const char *why);
 static bool audit_refilled(const struct log_audit *audit);
 static void audit_poll_voters(struct log_audit *audit);
 static void audit_note_end(struct log_audit *audit, struct log_end end);
+static void audit_begin_round(struct log_audit *audit);
 static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index);
 static void audit_warn_of_standstill(struct log_audit *audit);
 static bool log_end_exceeds(const struct log_end *end, raft_term term, raft_index index);
@@ -265,18 +267,32 @@ static void audit_note_end(struct log_audit *audit, struct log_end end)
         if (configuration->servers[idx].id != end.node_id) {
             continue;
         }
+        struct log_end *known = &audit->ends[idx];
         if (configuration->servers[idx].role == RAFT_VOTER &&
-            audit->ends[idx].node_id != end.node_id) {
-            audit->round_ns = audit->replica->now_ns;
-            audit->warned = false;
+            (known->node_id != end.node_id || log_end_exceeds(known, end.term, end.index))) {
+            audit_begin_round(audit);
         }
-        audit->ends[idx] = end;
+        *known = end;
     }
 }
 
+/* Makes all members report again. A leader goes on counting what this node acknowledged before the
+ * damage, and needs no copy on its own disk. So it can commit a lost entry by a voter that has
+ * already reported, and then lose its own copy in a crash. While it leads, its report has that
+ * entry. Hence a round begins with each voter's first report, and whenever its log gets shorter. */
+static void audit_begin_round(struct log_audit *audit)
+{
+    for (unsigned idx = 0; idx < REPLICA_MEMBERS_MAX; idx++) {
+        audit->ends[idx].outdated = true;
+    }
+    audit->round_ns = audit->replica->now_ns;
+    audit->poll_ns = 0;
+    audit->warned = false;
+}
+
 /* Returns true if this node may help to elect a candidate whose log ends at `term` and `index`. If
- * our log may lack entries that we acknowledged, every other voter must have reported a log that is
- * no more recent. Libraft itself compares the candidate's log with ours. */
+ * our log may lack entries that we acknowledged, every other voter must have reported, in this
+ * round, a log that is no more recent. Libraft itself compares the candidate's log with ours. */
 static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index)
 {
     const struct raft *raft = &audit->replica->raft;
@@ -286,7 +302,7 @@ static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_
         if (server->role != RAFT_VOTER || server->id == raft->id) {
             continue;
         }
-        if (end->node_id != server->id || log_end_exceeds(end, term, index)) {
+        if (end->node_id != server->id || end->outdated || log_end_exceeds(end, term, index)) {
             return false;
         }
     }

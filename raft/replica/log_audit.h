@@ -15,6 +15,10 @@
  * campaign, so it reports only the entries that may be committed. If no voter has those, nobody is
  * elected, and an operator must recover from that node.
  *
+ * A leader may commit a lost entry after a voter has reported, so reports are collected in rounds.
+ * But a report does not say which query it answers. One that is delayed until that leader has
+ * restarted counts for the wrong round.
+ *
  * A follower asks each leader whether it has the entries that the follower knows as committed. If
  * not, a majority has lost them, and the follower stops before they are replaced. It is marked as
  * *contradicted* and does not start again, since a later leader may not know its own log so far
