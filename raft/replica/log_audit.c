@@ -12,13 +12,17 @@
 #include "raft/replica/replica_internal.h"
 
 /* How often a node that has no leader, and whose log may lack entries that it acknowledged, asks
- * the voters where their logs end. This is well within an election timeout. */
+ * the voters and standbys where their logs end. This is well within an election timeout. */
 #define POLL_PERIOD_NS (200ull * NS_PER_MS)
 
 /* The most times that a follower asks one leader to describe its log, so that the two logs can be
  * compared. A query may be lost, but an older release never answers. */
 #define LEADER_QUERIES_MAX 3u
 #define REPORT_WAIT_NS     (500ull * NS_PER_MS)
+
+/* How long a round of reports waits for a standby. That leaves time for three queries, and a
+ * standby that is down delays the election by no more. */
+#define STANDBY_WAIT_NS (500ull * NS_PER_MS)
 
 /* A node warns if there is no leader this long after all voters have reported. That is several
  * election timeouts. */
@@ -64,10 +68,12 @@ struct log_audit {
 static void audit_mark_incomplete(struct log_audit *audit, bool incomplete);
 static void audit_begin_waiting(struct log_audit *audit, const char *why);
 static bool audit_refilled(const struct log_audit *audit);
-static void audit_poll_voters(struct log_audit *audit);
+static void audit_poll_members(struct log_audit *audit);
 static void audit_note_end(struct log_audit *audit, struct log_end end);
 static void audit_begin_round(struct log_audit *audit);
 static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index);
+static bool audit_member_objects(const struct log_audit *audit, unsigned idx, raft_term term,
+                                 raft_index index);
 static void audit_warn_of_standstill(struct log_audit *audit);
 static bool log_end_exceeds(const struct log_end *end, raft_term term, raft_index index);
 static bool audit_admits_append(struct log_audit *audit, const struct raft_message *message);
@@ -205,7 +211,7 @@ void log_audit_turn(struct log_audit *audit, uint64_t now_ns)
     bool led = raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0;
     if (!led && now_ns >= audit->poll_ns) {
         audit->poll_ns = now_ns + POLL_PERIOD_NS;
-        audit_poll_voters(audit);
+        audit_poll_members(audit);
         audit_warn_of_standstill(audit);
     }
 }
@@ -248,12 +254,12 @@ static bool audit_refilled(const struct log_audit *audit)
            guard_entry_term(audit->replica->guard, index) == raft->current_term;
 }
 
-static void audit_poll_voters(struct log_audit *audit)
+static void audit_poll_members(struct log_audit *audit)
 {
     const struct raft *raft = &audit->replica->raft;
     for (unsigned idx = 0; idx < raft->configuration.n; idx++) {
         const struct raft_server *server = &raft->configuration.servers[idx];
-        if (server->role == RAFT_VOTER && server->id != raft->id) {
+        if (server->role != RAFT_SPARE && server->id != raft->id) {
             audit_send_query(audit, server->id);
         }
     }
@@ -291,22 +297,39 @@ static void audit_begin_round(struct log_audit *audit)
 }
 
 /* Returns true if this node may help to elect a candidate whose log ends at `term` and `index`. If
- * our log may lack entries that we acknowledged, every other voter must have reported, in this
- * round, a log that is no more recent. Libraft itself compares the candidate's log with ours. */
+ * our log may lack entries that we acknowledged, that depends on the other members' reports.
+ * Libraft itself compares the candidate's log with ours. */
 static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index)
 {
     const struct raft *raft = &audit->replica->raft;
     for (unsigned idx = 0; audit->incomplete && idx < raft->configuration.n; idx++) {
-        const struct raft_server *server = &raft->configuration.servers[idx];
-        const struct log_end *end = &audit->ends[idx];
-        if (server->role != RAFT_VOTER || server->id == raft->id) {
-            continue;
-        }
-        if (end->node_id != server->id || end->outdated || log_end_exceeds(end, term, index)) {
+        if (audit_member_objects(audit, idx, term, index)) {
             return false;
         }
     }
     return true;
+}
+
+/* Returns true if the member at position `idx` of the configuration may have a committed entry
+ * beyond a log that ends at `term` and `index`. A voter must report in the current round.
+ *
+ * A standby is a voter if its promotion was among the lost entries. But a standby that is down must
+ * not block the election. So it has a limited time to report, and counts only while it answers. */
+static bool audit_member_objects(const struct log_audit *audit, unsigned idx, raft_term term,
+                                 raft_index index)
+{
+    const struct replica *replica = audit->replica;
+    const struct raft_server *server = &replica->raft.configuration.servers[idx];
+    const struct log_end *end = &audit->ends[idx];
+    if (server->role == RAFT_SPARE || server->id == replica->raft.id) {
+        return false;
+    }
+    bool is_voter = server->role == RAFT_VOTER;
+    if (end->node_id != server->id || end->outdated) {
+        return is_voter || replica->now_ns < audit->round_ns + STANDBY_WAIT_NS;
+    }
+    return log_end_exceeds(end, term, index) &&
+           (is_voter || replica_links_answers(replica, server->id));
 }
 
 /* A non-voter does not campaign, so nobody is elected if only it has entries that a candidate must
@@ -464,9 +487,12 @@ static void audit_take_report(struct log_audit *audit, uint64_t peer_id,
     struct log_end end = {
         .node_id = peer_id, .term = report->last_term, .index = report->last_index};
     /* A non-voter of an older release reports its whole log. If it was demoted, its last entry is
-     * the demotion or a later one, and so was not committed with its help. Any other may be. */
-    if (!report->voter && end.index > 0) {
-        end.index--;
+     * the demotion or a later one, and so was not committed with its help. Any other may be. If it
+     * is no voter here either, its log counts as empty. */
+    if (!report->voter) {
+        bool was_demoted = configuration_has_voter(&replica->raft.configuration, peer_id);
+        end.term = was_demoted ? end.term : 0;
+        end.index = was_demoted && end.index > 0 ? end.index - 1 : 0;
     }
     audit_note_end(audit, end);
     if (peer_id != audit->leader_id || report->index > guard_committed_index(replica->guard)) {

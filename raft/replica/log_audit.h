@@ -13,7 +13,8 @@
  *
  * The other copy of a lost entry may be on a node that has been demoted since. Such a node does not
  * campaign, so it reports only the entries that may be committed. If no voter has those, nobody is
- * elected, and an operator must recover from that node.
+ * elected, and an operator must recover from that node. The copy may also be on a node whose
+ * promotion was lost with the entry. So standbys are asked too, but not awaited for long.
  *
  * A leader may commit a lost entry after a voter has reported, so reports are collected in rounds.
  * But a report does not say which query it answers. One that is delayed until that leader has
@@ -64,9 +65,9 @@ void log_audit_link_lost(struct log_audit *audit, uint64_t peer_id);
 void log_audit_on_contradicted(void *ctx);
 void log_audit_on_regression(void *ctx, raft_id peer_id, raft_index had, raft_index has);
 
-/* While this node's log is marked as possibly lacking acknowledged entries, asks the voters where
- * their logs end if there is no leader, and clears the mark once a leader has restored the entries.
- * Call it in each event loop iteration of a running replica. */
+/* While this node's log is marked as possibly lacking acknowledged entries, asks the voters and
+ * standbys where their logs end if there is no leader, and clears the mark once a leader has
+ * restored the entries. Call it in each event loop iteration of a running replica. */
 void log_audit_turn(struct log_audit *audit, uint64_t now_ns);
 
 #endif
