@@ -354,8 +354,8 @@ static void audit_warn_of_standstill(struct log_audit *audit)
         replica_log(replica, 1,
                     "event=log_incomplete node=%016" PRIx64
                     " reported_index=%llu: all voters have reported, but there is no leader; that "
-                    "node has the most recent log; if it runs and no longer votes, stop all nodes "
-                    "and recover from it",
+                    "node has the most recent log; if it runs but is no voter, stop all nodes and "
+                    "compare them with `tenure cluster recover --dry-run`",
                     best.node_id, best.index);
     }
 }
