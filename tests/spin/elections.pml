@@ -1,5 +1,5 @@
-/* Elections, changes of members and snapshots, as raft/ and libraft 0.22.1 do them. The comments
- * name the C functions; those in camel case are libraft's.
+/* Elections, changes of members, snapshots, reads and a damaged log, as raft/ and libraft 0.22.1 do
+ * them. The comments name the C functions; those in camel case are libraft's.
  *
  * Each node is a process. A step is one event, such as a received message, followed by settle(),
  * which stores, sends, commits and checks the rules. The voters are not derived from the log: like
@@ -13,6 +13,8 @@
  *   - The leader counts an entry as soon as a disk has it. Others learn of a commit at any time.
  *   - The leader may make any change, without the quorum that change_rules_may_assign waits for.
  *   - A spare is a standby that happens to receive nothing.
+ *   - Damage may cut a log below its watermark. A non-voter reports the least that it can know to
+ *     be committed, and no standby's report arrives unless STANDBYS_REPORT is set.
  *
  * In these it allows less, and relies on the unit tests and the simulator:
  *
@@ -20,6 +22,9 @@
  *   - The guard's record of the log's configurations is right, and so is a follower's commit index.
  *   - There is one snapshot, and no entry stays behind it. No node is of an earlier release.
  *   - No node joins, and a sole voter sends nothing before guard_lead has given it a new term.
+ *   - A read is a rule about each state. The rounds and tickets of read_index.h are left out.
+ *   - One log is damaged, once, and never beside a snapshot. The cut removes no promotion unless
+ *     CUTS_PROMOTIONS is set. A report arrives at once or never, unless LATE_REPORTS is set.
  *
  * "Rule 1" to "rule 3" are the departures from Raft in docs/design.md. */
 #include "rules.pml"
@@ -29,6 +34,7 @@ hidden byte NOT_REPLACED;    /* No two entries are committed at one index. */
 hidden byte NOT_LOST;        /* A disk has each committed entry, and so does every later leader. */
 hidden byte LAST_VOTERS;     /* A node's members are those of the last configuration in its log. */
 hidden byte SNAPSHOT_VOTERS; /* A snapshot's are those of the last one that it covers. */
+hidden byte FRESH_READ;      /* No majority can confirm a read of a leader that is out of date. */
 hidden byte UNREACHED;       /* The situation of WITNESS never arises. */
 
 /* --- bounds. Sets of nodes have a bit for each, so 12 is nodes 2 and 3. */
@@ -71,6 +77,9 @@ hidden byte UNREACHED;       /* The situation of WITNESS never arises. */
 #endif
 #ifndef CRASHERS
 #define CRASHERS 31 /* the nodes that may crash */
+#endif
+#ifndef DAMAGE
+#define DAMAGE 0 /* the nodes of which one may restart with the end of its log cut off */
 #endif
 #ifndef WITNESS
 #define WITNESS 0
@@ -136,6 +145,20 @@ Node node[NODES];
 
 byte snapshot_index; /* 0: none has been taken */
 byte snapshot_members;
+
+#if DAMAGE
+/* The log audit of the damaged node. */
+bool damaged;
+byte incomplete;  /* that node as a set, while its log is marked */
+byte ends[NODES]; /* the rank that each node has reported, plus 1; 0: none */
+byte in_round;    /* who has reported in the current round */
+byte refill_term, refill_index;
+byte commit_at_change[TERMS * LOG]; /* the leader's commit index when it appended each change */
+#define change_slot(term, index) (((term) - 1) * LOG + (index) - 1)
+#ifdef LATE_REPORTS
+byte lowest[NODES]; /* the lowest rank that each node can have reported, plus 1 */
+#endif
+#endif
 
 /* The network. */
 #define BALLOTS      (NODES * (TERMS - 1))
@@ -239,6 +262,93 @@ inline claim_term() {
     leader[me.term - 1] = _pid + 1
 }
 
+/* --- the log audit */
+
+#ifdef STANDBYS_REPORT
+#define is_asked(n) (n < NODES && n != _pid)
+#else
+#define is_asked(n) (n < NODES && n != _pid && has(me.members, n))
+#endif
+
+/* audit_may_elect, for a candidate whose log has the rank r. */
+#if DAMAGE && !defined(NO_AUDIT)
+#define objects(n, r) (is_asked(n) && (!has(in_round, n) || ends[n % NODES] > (r) + 1))
+#define may_elect(r)  (!has(incomplete, _pid) || \
+    !(objects(0, r) || objects(1, r) || objects(2, r) || objects(3, r) || objects(4, r)))
+#else
+#define may_elect(r) true
+#endif
+
+#if DAMAGE
+/* audit_reported_index. Sets `found` to the rank that node n reports, plus 1. A demoted node reports
+ * at least what was committed before its demotion, whether or not it has restarted since. */
+inline report_of(n) {
+    found = 0; /* the configuration before the last one */
+    found_at = 0;
+    for (k : 1 .. LOG) {
+        if
+        :: members_at(node[n].log, k) != 0 -> found = found_at; found_at = k
+        :: else
+        fi
+    }
+    if
+    :: has(node[n].members, n) -> found = LOG
+#if defined(NO_DEMOTED_REPORT)
+    :: !has(node[n].members, n) -> found = 0
+#elif !defined(NO_RESTART_RULE) /* it trusts its commit index, which a restart has lowered */
+    :: !has(node[n].members, n) && found_at != 0 &&
+       has((found == 0 -> FIRST_MEMBERS : members_at(node[n].log, found)), n) ->
+        found = commit_at_change[change_slot(term_at(node[n].log, found_at), found_at)]
+#endif
+    :: else
+    fi;
+    set = upto(node[n].log, found);
+    found = rank(set) + 1
+}
+
+#define may_hear_report(n) (has(incomplete, _pid) && is_asked(n))
+
+inline note_end() { /* audit_note_end and audit_begin_round, for the report in `found` */
+    printf("node %d hears that node %d has rank %d\n", _pid, c, found - 1);
+#ifndef NO_ROUNDS
+    in_round = (has(me.members, c) && (ends[c] == 0 || found < ends[c]) -> 0 : in_round);
+#endif
+    in_round = in_round | one(c);
+    ends[c] = found
+}
+
+/* audit_refilled, for entry j of node n. */
+#ifdef NO_REFILL_INDEX
+#define covers_refill(n, j) true
+#else
+#define covers_refill(n, j) (node[n].term != refill_term || j >= refill_index)
+#endif
+#define is_refilled(n, j) (!pending(n) && term_at(committed, j) == node[n].term && \
+    agree(node[n].disk_log, committed, j) && covers_refill(n, j))
+
+inline audit_turn(n) { /* log_audit_turn */
+    set = node[n].role == LEADER;
+    for (j : 1 .. length(committed)) { set = set || is_refilled(n, j) }
+    if
+    :: set ->
+        printf("    node %d has a complete log again\n", n);
+        incomplete = 0;
+        in_round = 0;
+        refill_term = 0;
+        refill_index = 0
+    :: else
+    fi;
+    for (j : 0 .. NODES - 1) {
+#ifdef LATE_REPORTS
+        report_of(j);
+        lowest[j] = (lowest[j] == 0 || found < lowest[j] -> found : lowest[j]);
+        lowest[j] = (incomplete == 0 || j == n -> 0 : lowest[j]);
+#endif
+        ends[j] = (incomplete == 0 -> 0 : ends[j])
+    }
+}
+#endif
+
 /* --- elections */
 
 /* timeoutFollower. A leader may resign first, and any node may have heard of a later term. */
@@ -278,11 +388,18 @@ inline campaign() {
 #define waives(c) (voters(me.members) == one(c) && me.open != 0)
 #endif
 
+/* Whether a node with this term and vote can still vote in term t. forget() relies on it too. */
+#ifdef NO_SINGLE_VOTE
+#define has_vote_left(term, vote, t) (t >= term)
+#else
+#define has_vote_left(term, vote, t) (t > term || (t == term && vote == 0))
+#endif
+
 /* electionVote. Rule 3, guard_receive_vote: this node's own role does not matter. It need not
  * repeat a vote, since its first answer may arrive at any time. */
 #define may_vote(c, t) (c < NODES && t <= TERMS && has(asked[ballot(c, t)], _pid) && hears && \
-    (t > me.term || (t == me.term && me.vote == 0)) && \
-    (named[ballot(c, t)] >= rank(me.log) || waives(c)))
+    has_vote_left(me.term, me.vote, t) && \
+    (named[ballot(c, t)] >= rank(me.log) || waives(c)) && may_elect(named[ballot(c, t)]))
 
 inline give_vote() {
     step = VOTE;
@@ -303,7 +420,8 @@ inline give_vote() {
 #define counts (!pending(_pid))
 #endif
 #define my_votes (granted[ballot(_pid, me.term)] | one(_pid))
-#define may_win  (me.role == CANDIDATE && counts && most(my_votes, me.members))
+#define may_win  (me.role == CANDIDATE && counts && most(my_votes, me.members) && \
+    may_elect(rank(me.log)))
 
 inline win() {
     printf("node %d wins term %d among voters %d\n", _pid, me.term, voters(me.members));
@@ -362,6 +480,9 @@ inline change(next) {
     me.members = next;
     append(me.term << SET_BITS | me.members);
     me.open = length(me.log);
+#if DAMAGE
+    commit_at_change[change_slot(me.term, me.open)] = me.commit;
+#endif
     printf("node %d appends members %d at %d\n", _pid, me.members, me.open)
 }
 
@@ -496,6 +617,50 @@ inline restart() { /* RestoreSnapshot and RestoreEntries */
     mark_votes(1)
 }
 
+#if DAMAGE
+/* The configuration as of entry i of this node's disk, and whether that entry promotes a node. */
+#define config_upto(i) (i > 2 && members_at(me.disk_log, 3) != 0 -> members_at(me.disk_log, 3) : \
+    (i > 1 && members_at(me.disk_log, 2) != 0 -> members_at(me.disk_log, 2) : \
+    (i > 0 && members_at(me.disk_log, 1) != 0 -> members_at(me.disk_log, 1) : FIRST_MEMBERS)))
+#ifdef CUTS_PROMOTIONS
+#define promotes(i) false
+#else
+#define promotes(i) (i <= LOG && voters(members_at(me.disk_log, i) & ~config_upto(i - 1)) != 0)
+#endif
+#define may_keep(n) (!damaged && has(DAMAGE, _pid) && n < length(me.disk_log) && \
+    !(n < 1 && promotes(1)) && !(n < 2 && promotes(2)) && !(n < 3 && promotes(3)) && !promotes(4))
+
+/* raft/fsck cuts the log to c entries, and log_audit_start finds the mark. The leader's next message
+ * starts at what it counts for this node. A former leader's messages end with the restart. */
+inline damage() {
+    printf("the log of node %d is cut to %d entries\n", _pid, c);
+    damaged = true;
+    incomplete = one(_pid);
+    refill_term = me.disk_term;
+    refill_index = LOG + 1;
+    for (i : 0 .. NODES - 1) {
+        if
+        :: i != _pid && node[i].role == LEADER && node[i].term == refill_term ->
+            refill_index = node[i].match[_pid]
+        :: else
+        fi
+    }
+    me.disk_log = upto(me.disk_log, c);
+    me.stuck = LOG_STUCK; /* so that restart() counts no crash */
+    restart()
+}
+
+#define may_regress(n) (n < NODES && has(incomplete, n) && me.role == LEADER && \
+    me.match[n % NODES] > length(node[n % NODES].disk_log))
+
+inline regress() { /* guard_note_regression and log_audit_on_regression */
+    printf("node %d sees that the log of node %d went back\n", _pid, c);
+    me.match[c] = 0;
+    refill_term = me.term;
+    refill_index = me.commit
+}
+#endif
+
 /* --- what follows each step */
 
 inline store_and_send() {
@@ -523,10 +688,16 @@ inline store_and_send() {
     fi
 }
 
+#ifdef NO_OWN_TERM
+#define is_counted(n, j) true
+#else
+#define is_counted(n, j) (term_at(node[n].log, j) == node[n].term)
+#endif
+
 inline acknowledge_and_commit(n) { /* followerPersistEntriesDone and replicationQuorum */
     for (j : 1 .. length(node[n].log)) {
         if
-        :: term_at(node[n].log, j) == node[n].term ->
+        :: is_counted(n, j) ->
             if
             :: me.term == node[n].term && !pending(_pid) && j > node[n].match[_pid] &&
                agree(me.disk_log, node[n].log, j) -> node[n].match[_pid] = j
@@ -545,6 +716,27 @@ inline acknowledge_and_commit(n) { /* followerPersistEntriesDone and replication
     }
 }
 
+#ifdef NO_READ_BARRIER
+#define gives_reads(n) (node[n].role == LEADER)
+#else /* read_refusal */
+#define gives_reads(n) (node[n].role == LEADER && (node[n].commit != 0 || node[n].term == 1))
+#endif
+#ifdef NO_READ_VOTERS /* the request of a standby confirms too */
+#define confirms(set, n) (2 * size(set) > size(voters(node[n].members)))
+#else
+#define confirms(set, n) most(set, node[n].members)
+#endif
+
+/* read_index.h. A leader is out of date once a later term has a leader, or more is committed than it
+ * knows. A node can still confirm its term, unless it has stored a later one. */
+inline check_reads(n) {
+    set = 0;
+    for (j : 0 .. NODES - 1) { set = set | ((node[j].disk_term <= node[n].term) << j) }
+    k = length(committed) > node[n].commit;
+    for (j : node[n].term + 1 .. TERMS) { k = k || leader[j - 1] != 0 }
+    require(FRESH_READ, !k || !confirms(set, n))
+}
+
 inline check_rules() {
     for (k : 1 .. length(committed)) {
         set = 0;
@@ -557,7 +749,13 @@ inline check_rules() {
     }
 #ifndef HARM_ONLY /* goes on from wrong voters, to show what they do */
     search_log(FIRST_MEMBERS, 1, LOG);
-    require(LAST_VOTERS, me.members == found)
+    require(LAST_VOTERS, me.members == found);
+    for (i : 0 .. NODES - 1) {
+        if
+        :: gives_reads(i) -> check_reads(i)
+        :: else
+        fi
+    }
 #endif
 }
 
@@ -568,7 +766,7 @@ inline forget() {
         k = 0;   /* who may still give a vote in it */
         for (i : 0 .. NODES - 1) {
             set = set | ((node[i].disk_term <= j) << i);
-            k = k | ((node[i].disk_term + (node[i].disk_vote != 0) <= j) << i)
+            k = k | (has_vote_left(node[i].disk_term, node[i].disk_vote, j) << i)
         }
         for (i : 0 .. NODES - 1) {
             if
@@ -605,6 +803,14 @@ inline settle() {
         :: else
         fi
     }
+#if DAMAGE
+    for (i : 0 .. NODES - 1) {
+        if
+        :: has(incomplete, i) -> audit_turn(i)
+        :: else
+        fi
+    }
+#endif
     check_rules();
     forget();
     step = 0;
@@ -660,6 +866,14 @@ end:
 #endif
         :: d_step { may_cut -> me.disk_log = upto(me.disk_log, length(me.disk_log) - 1) }
         :: d_step { may_crash -> restart(); skip }
+#if DAMAGE
+        :: some_number(may_keep); d_step { damage(); skip }
+        :: some_number(may_regress); d_step { regress() }
+        :: some_number(may_hear_report); d_step { report_of(c); note_end() }
+#endif
+#ifdef LATE_REPORTS
+        :: some_number(may_hear_report); d_step { found = lowest[c]; note_end() }
+#endif
         fi;
         if /* The disk stores what this step has changed, or nothing more until the crash. */
         :: true
