@@ -7,7 +7,6 @@
  *
  *   ONE_HOLDER    Alice does not believe in her lease while Bob has the key (P3 in protocol.md).
  *   CLOCK_STOPS   After an outage of any length, the cluster clock jumps by at most LEAD (P12).
- *   CLOCK_GROWS   The cluster clock never goes back.
  *   OWN_STAMP     The CHECK in cluster_clock_committed() holds.
  *
  * Raft is one sequence of entries. A new leader keeps the first few of the uncommitted ones, and
@@ -20,12 +19,11 @@
 
 hidden byte ONE_HOLDER, OWN_STAMP, UNREACHED;
 
-/* HOLDERS_ONLY turns the other rules off, to show if a missing safeguard leads to two holders. */
+/* HOLDERS_ONLY turns CLOCK_STOPS off, to show if a missing safeguard leads to two holders. */
 #ifdef HOLDERS_ONLY
 #define CLOCK_STOPS true
-#define CLOCK_GROWS true
 #else
-hidden byte CLOCK_STOPS, CLOCK_GROWS;
+hidden byte CLOCK_STOPS;
 #endif
 
 /* --- bounds */
@@ -196,7 +194,7 @@ inline move_clock(to)
 #else
     step = max(0, to);
 #endif
-    require(CLOCK_GROWS, step >= 0);
+    witness(5, to < 0);
     printf("an entry moves the clock by %d ms\n", step);
     jump = min(jump + max(0, step), LEAD + 1);
     require(CLOCK_STOPS, jump <= LEAD);

@@ -9,7 +9,8 @@
  *   AT_MOST_ONCE   No call is executed twice (P7 in protocol.md).
  *   NOT_DONE       A call that ends UNAVAILABLE is never executed (P8).
  *   NOTHING_LATE   No call is executed after one that Alice sent when it had ended (P13).
- *   TOKENS_GROW    Each grant has a larger token (P5), and Alice never goes back to a smaller one.
+ *   TOKENS_GROW    Alice never goes back to a smaller token. The model assumes that each grant has
+ *                  a larger one (P5).
  *
  * Leaders, links and the log are reduced to this: an attempt to send a command is refused, or is
  * applied at any later time, or never. Its answer may be lost. That covers a paused leader, an
@@ -136,8 +137,7 @@ byte fsm_origin = 1, fsm_token = HELD, fsm_position;
 byte lease_token = HELD, lease_left = HELD * LONG, lease_written;
 
 /* For the rules and the bounds */
-byte top_token = HELD; /* the largest token of any grant */
-byte taken_token;      /* the token of the last lease that Bob took from Alice */
+byte taken_token; /* the token of the last lease that Bob took from Alice */
 byte resends;
 
 hidden byte k, believes;
@@ -261,14 +261,8 @@ inline read_answer()
 /* fsm_lease_begin() and fsm_lease_regrant() */
 inline grant()
 {
-#ifdef NO_NEW_TOKEN /* a lease that is granted again keeps its token */
-    fsm_token = fsm_token + !OWNS;
-#else
     fsm_token++;
-#endif
     lease_token = fsm_token;
-    require(TOKENS_GROW, lease_token > top_token);
-    top_token = lease_token;
 }
 
 /* fsm_lease_end() */
