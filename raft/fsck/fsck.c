@@ -353,6 +353,29 @@ static void wait_for_writes(const struct check *check)
     }
 }
 
+/* Syncs the term, the vote and the directory's names ("unsynced terms"). A process that was killed
+ * before its sync leaves them in the kernel's cache only. The node would act on them, and a power
+ * cut could then take them back. Libraft syncs the open segments when it loads them. */
+static enum status sync_inherited(struct check *check)
+{
+    static const char *const names[] = {"metadata1", "metadata2"};
+    for (size_t idx = 0; idx < 2; idx++) {
+        if (!check->metadata_present[idx]) {
+            continue;
+        }
+        int fd = openat(check->dir, names[idx], O_RDONLY | O_CLOEXEC);
+        if (fd < 0) {
+            return check_failed(check, "open", names[idx]);
+        }
+        enum status status = fsync(fd) == 0 ? STATUS_OK : check_failed(check, "sync", names[idx]);
+        (void)close(fd);
+        if (status != STATUS_OK) {
+            return status;
+        }
+    }
+    return fsync(check->dir) == 0 ? STATUS_OK : check_failed(check, "sync", "the directory");
+}
+
 enum status fsck(const char *dir, const struct fsck_options *options, struct disk_state *out_state,
                  struct disk_detail *out_detail)
 {
@@ -378,6 +401,9 @@ enum status fsck(const char *dir, const struct fsck_options *options, struct dis
     }
     if (status == STATUS_OK) {
         status = check_term_plausible(check);
+    }
+    if (status == STATUS_OK) {
+        status = sync_inherited(check);
     }
     if (status == STATUS_OK && check->lossy && options->before_loss != NULL) {
         status = options->before_loss(options->loss_ctx, out_detail);
