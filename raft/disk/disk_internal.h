@@ -239,11 +239,12 @@ void disk_cut_begin(struct disk *disk);
 /* Called on the loop when a log truncation has finished. Starts a close that was waiting for it. */
 void disk_cut_end(struct disk *disk);
 
-/* Durably removes the closed segments that begin after the index `after`. It begins with the last,
- * so that what a crash leaves is a shorter log without a gap. Runs in the thread pool, while
- * libraft writes no entries. */
+/* Removes the closed segments that begin after the index `after`. It begins with the last, so that
+ * what a kill leaves is a shorter log without a gap. For the segments that reach the index
+ * `ordered`, a sync keeps that order through a power cut too; the caller syncs the removal of the
+ * others. Runs in the thread pool, while libraft writes no entries. */
 NODISCARD enum status disk_segments_remove(const struct disk *disk, raft_index after,
-                                           struct disk_detail *out_detail);
+                                           raft_index ordered, struct disk_detail *out_detail);
 
 /* --- disk_prune.c */
 

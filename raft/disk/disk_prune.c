@@ -81,13 +81,13 @@ __attribute__((used)) int on_keep_trailing(struct raft_io **uv, void *segments, 
 {
     (void)segments;
     (void)count;
-    (void)last_index;
     struct disk_detail why;
-    if (trailing > 0 || disk_segments_remove(disk_of_backend(uv), 0, &why) == STATUS_OK) {
+    struct disk *disk = disk_of_backend(uv);
+    if (trailing > 0 || disk_segments_remove(disk, 0, last_index, &why) == STATUS_OK) {
         return 0;
     }
     (void)snprintf(errmsg, RAFT_ERRMSG_BUF_SIZE, "%.255s", why.text);
-    disk_fail(disk_of_backend(uv), "removing the replaced log failed", why.text);
+    disk_fail(disk, "installing a snapshot failed", why.text);
     return RAFT_IOERR;
 }
 

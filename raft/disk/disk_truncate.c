@@ -81,7 +81,7 @@ void disk_cut_end(struct disk *disk)
     }
 }
 
-enum status disk_segments_remove(const struct disk *disk, raft_index after,
+enum status disk_segments_remove(const struct disk *disk, raft_index after, raft_index ordered,
                                  struct disk_detail *out_detail)
 {
     char path[PATH_LEN_MAX + 8];
@@ -97,9 +97,9 @@ enum status disk_segments_remove(const struct disk *disk, raft_index after,
         if (segment->open || segment->first <= after) {
             continue;
         }
-        /* The pruning may remove the same file. The sync keeps the order through a power cut. */
+        /* The pruning may remove the same file. */
         if ((unlinkat(check.dir, segment->name, 0) != 0 && errno != ENOENT) ||
-            fsync(check.dir) != 0) {
+            (segment->last >= ordered && fsync(check.dir) != 0)) {
             status = check_failed(&check, "remove", segment->name);
         }
     }
@@ -120,7 +120,7 @@ __attribute__((used)) int on_scan(uv_loop_t *loop, uv_fs_t *request, const char 
 {
     struct disk_detail why;
     if (cut_disk != NULL &&
-        disk_segments_remove(cut_disk, cut_disk->barriers.cut_index, &why) != STATUS_OK) {
+        disk_segments_remove(cut_disk, cut_disk->barriers.cut_index, 0, &why) != STATUS_OK) {
         end_call(UV_EIO, why.text);
         return UV_EIO;
     }
