@@ -450,13 +450,14 @@ static void audit_send_report(struct log_audit *audit, uint64_t peer_id, raft_in
 }
 
 /* Returns the index of the entry that a candidate's log must reach for the sake of this node's. A
- * voter names its last entry, and is elected itself if no other log reaches that. A non-voter does
- * not campaign, so it leaves out the entries that cannot have been committed with its help. */
+ * voter or leader names its last entry, and is elected itself if no other log reaches that. Any
+ * other node does not campaign, so it leaves out the entries that cannot have been committed with
+ * its help. */
 static raft_index audit_reported_index(const struct log_audit *audit)
 {
     const struct guard *guard = audit->replica->guard;
     struct raft *raft = &audit->replica->raft;
-    if (configuration_has_voter(&raft->configuration, raft->id)) {
+    if (raft->state == RAFT_LEADER || configuration_has_voter(&raft->configuration, raft->id)) {
         return raft_last_index(raft);
     }
     raft_index index = max_u64(guard_committed_index(guard), raft->trail.snapshot.index);
