@@ -103,7 +103,8 @@ def play_fault(cluster, sample, fault, ends):
     """One run with that fault; `ends` gets how it went."""
     node, tokens = cluster.nodes[0], dict(sample.tokens)
     sample.give(node)
-    node.start(traps={"TRAP_FAULT": fault, "TRAP_STALL_MS": str(STALL_MS)})
+    aim = {"TRAP_FROM": "open-1"} if "/sync" in fault else {}  # past the syncs of the start
+    node.start(traps={"TRAP_FAULT": fault, "TRAP_STALL_MS": str(STALL_MS), **aim})
     wait_until(lambda: node.process.poll() is not None or node.status(), f"{fault}: starts or ends")
     error = take_some(node, tokens) if node.process.poll() is None else None
     if error is not None and error.code == "CONNECTION":
