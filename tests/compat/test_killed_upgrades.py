@@ -24,7 +24,7 @@ DIGEST_STEP = 256
 def expect_refusal(node, words):
     code, node.process = node.process.wait(20), None
     check(code == 3 and words in node.tail(1), f"exit {code}: {node.tail(3)}")
-    check("recover --" not in node.tail(1), "it advises a recovery from the bad log")
+    check("recover --" not in node.tail(1), "it advises a recovery from a log that may be bad")
 
 
 @pytest.mark.timeout(600)
@@ -56,6 +56,24 @@ def case_stale_segment(ending):
         for node in cluster.up():
             if node is not stale:
                 check(wait_until(lambda n=node: owner_at(n), "it answers") == "bob", "Bob's lease")
+
+
+@pytest.mark.timeout(600)
+def case_stale_leader():
+    """Such a node wins an election by its longer log. It is then a sound node that exits."""
+    with Cluster(options=OPTIONS, with_proxies=True,
+                 program=f"{release.build(LAST_THAT_FORGETS)}/tenured") as cluster:
+        stale = replace_entry_during_snapshot(cluster)
+        sound = next(node for node in cluster.followers() if node is not stale)
+        time.sleep(1.5)
+        cluster.leader().kill()
+        for node in sound, stale:
+            node.kill()
+        for node in stale, sound:
+            node.program = "tenured"
+            node.start()
+        expect_refusal(sound, "only good copy")
+        check(stale.process.poll() is None, "the stale node has exited too")
 
 
 def kill_while_closing(cluster, node):
