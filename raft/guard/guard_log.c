@@ -4,6 +4,8 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "fsm/base/units.h"
 
@@ -113,26 +115,37 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
     return 0;
 }
 
+/* Frees a block of loaded entries that is used up to `end`, and gives its pages back to the kernel.
+ * Malloc would keep them, and the log would be in memory twice. */
+static void free_loaded_block(uint8_t *block, const uint8_t *end)
+{
+    size_t page_len = (size_t)sysconf(_SC_PAGESIZE);
+    size_t skipped = page_len - (uintptr_t)block % page_len;
+    size_t len = sub_or_zero_u64((size_t)(end - block), skipped) / page_len * page_len;
+    if (len > 0) {
+        (void)madvise(block + skipped, len, MADV_DONTNEED);
+    }
+    raft_free(block);
+}
+
 /* Each block is freed as soon as its entries are copied, so this needs at most one segment more. */
 void guard_copy_loaded(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);
     guard_flush_sends(guard, 0); /* a sole voter leads already, and a send holds its entries */
-    void *block = NULL;
     for (raft_index index = raft->trail.offset + 1; index <= raft_last_index(raft); index++) {
         struct raft_entry *entry = logGet(raft->legacy.log, index);
         CHECK(entry != NULL);
-        if (entry->batch != block) {
-            raft_free(block);
-            block = entry->batch;
+        const struct raft_entry loaded = *entry;
+        if (loaded.batch == NULL) {
+            break; /* a sole voter has appended this entry since */
         }
-        if (block != NULL) { /* a sole voter may have appended an entry since */
-            struct raft_entry copy;
-            CHECK(entryCopy(entry, &copy) == 0);
-            *entry = copy;
+        CHECK(entryCopy(&loaded, entry) == 0);
+        const struct raft_entry *next = logGet(raft->legacy.log, index + 1);
+        if (next == NULL || next->batch != loaded.batch) {
+            free_loaded_block(loaded.batch, (uint8_t *)loaded.buf.base + loaded.buf.len);
         }
     }
-    raft_free(block);
 }
 
 /* Updates the guard's bookkeeping for a log that loses its entries from `index` on. Appends in
