@@ -13,7 +13,7 @@
  *
  * The token counter is raised to a floor, which must be above every token that the old cluster may
  * have issued: Unix milliseconds times 1,024. A floor that is not above the table's last token is
- * refused.
+ * refused. The log continues after a gap (log_gap.h).
  *
  * If either operation is interrupted, the directory starts as it was, or refuses to start until the
  * operation is repeated. */

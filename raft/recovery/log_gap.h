@@ -1,0 +1,39 @@
+/* Where the log continues after a recovery or a restore.
+ *
+ * A late write carries an index or a term from before it was sent (node/dispatch/order/README.md).
+ * The lost log may have gone further than the state that is left. If the new log used those numbers
+ * again, a write that was sent before the loss would look newer than the writes after it. So the
+ * new log leaves a gap. Nothing records how far the lost log went, so the gap is an assumption,
+ * which docs/backup.md states. Pure. */
+#ifndef RAFT_RECOVERY_LOG_GAP_H_
+#define RAFT_RECOVERY_LOG_GAP_H_
+
+#include <stdint.h>
+
+/* The least gap between indexes: ten days at 10,000 entries a second.
+ *
+ * Each loss uses up two such spans. The Redis port compares indexes of 40 bits (redis_order.c),
+ * which last for 63 losses. After that it refuses some writes of clients that have hung up, which
+ * it could have served. That is why the index does not simply start at the token floor. */
+#define LOG_GAP_INDEXES (UINT64_C(1) << 33)
+
+/* The token floor grows by 1,024 a millisecond. Divided by this, it grows by 32,000 a second, which
+ * a log does not keep up, and takes three days to pass through LOG_GAP_INDEXES. */
+#define LOG_GAP_TOKENS_PER_INDEX 32u
+
+/* The gap between terms: four hours at one election a second. A sidecar that follows a recovery
+ * takes this step at once, so it must stay far below the step that fsck takes for damage. */
+#define LOG_GAP_TERMS (UINT64_C(1) << 14)
+
+/* Returns the first index of the new log, for a state that ends at `last_index`.
+ *
+ * The same state may be restored again after the first new log is lost too. So the place within the
+ * span follows the wall clock, by way of the token floor. The second log then starts above all of
+ * the first, or else far below it, where the first one's indexes are refused as not yet reached. */
+static inline uint64_t log_gap_first_index(uint64_t last_index, uint64_t token_floor)
+{
+    uint64_t span = last_index / LOG_GAP_INDEXES + 2;
+    return span * LOG_GAP_INDEXES + token_floor / LOG_GAP_TOKENS_PER_INDEX % LOG_GAP_INDEXES;
+}
+
+#endif
