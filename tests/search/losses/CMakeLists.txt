@@ -1,0 +1,1 @@
+tenure_search(losses SOURCES table.c LIBS fsm)
