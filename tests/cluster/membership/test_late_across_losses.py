@@ -1,0 +1,200 @@
+"""A release that was given up before a recovery or a restore ends no later lease (P13).
+
+Each control differs in one step: its release is sent after the loss, and is served."""
+import contextlib
+import os
+import shutil
+import socket
+import time
+
+import pytest
+
+from ephemeral_nodes import Sidecar, invite
+from harness import Cluster, check, equal_digests, free_port, wait_until
+from http_api import HTTP
+from ordered_writes import connect, end_of, half_close, wait_reported
+from redis_port import Wire, await_port, encode, redis_cluster
+
+TTL_MS = 600_000
+LOST_WRITES = 40
+LOCK = {"key": "k", "owner": "alice"}
+RELEASE = ("EVALSHA", "c3f8721cbb97f72bc19e972846bd7aaf91901658", 1)  # redis-py's, built in
+
+
+def write_entries(node, count):
+    with node.api() as api:
+        for _ in range(count):
+            api.retry(lambda: api.take("other", owner="other", ttl_ms=TTL_MS))
+
+
+def claim(http):
+    """Returns the index of Alice's grant."""
+    def granted():
+        reply = http.post("claim", **LOCK, ttl_ms=TTL_MS)
+        return reply.status == 200 and reply.json
+    reply = wait_until(granted, "Alice's claim is answered")
+    check(reply["outcomes"][0]["outcome"] == "GRANTED", f"{reply}")
+    return reply["index"]
+
+
+def is_held(node):
+    with node.api() as api:
+        return api.retry(lambda: api.owner_of("k")) is not None
+
+
+def recover(cluster, node):
+    code, found = cluster.cli_json(node, "cluster", "recover", "--data", node.data, "--yes-i-know",
+                                   "--force")
+    check(code == 0, f"recover: exit {code}: {found}")
+    cluster.restart(node)
+
+
+def restore(cluster, node, path):
+    node.kill()
+    shutil.rmtree(node.data)
+    os.mkdir(node.data)
+    code, found = cluster.cli_json(node, "snapshot", "restore", path, "--data", node.data)
+    check(code == 0, f"restore: exit {code}: {found}")
+    cluster.restart(node)
+
+
+def write_until_lost(cluster, node):
+    """Returns the index of Alice's last reply, which is well beyond the state that will be left."""
+    write_entries(node, LOST_WRITES)
+    with contextlib.ExitStack() as stack:
+        return claim(connect(stack, node, cluster.token_file()))
+
+
+def expect_order(cluster, node, lost_index):
+    """Alice claims again, the log goes further than the lost one did, and her release arrives."""
+    with contextlib.ExitStack() as stack:
+        http = connect(stack, node, cluster.token_file())
+        index = claim(http)
+        write_entries(node, 2 * LOST_WRITES)
+        http.send_post("release", **LOCK, index=lost_index)
+        ended = end_of(http)
+        check(ended == "OVERTAKEN" and is_held(node), f"{lost_index} after {index}: {ended}")
+        check(http.post("release", **LOCK, index=index).status == 200, "the control is refused")
+        check(not is_held(node), "the control has ended nothing")
+
+
+@pytest.mark.parametrize("recoveries", [1, 2])
+def case_late_release_after_recovery(recoveries):
+    """The survivor has missed entries. The second time it is a node that joined after the first."""
+    with Cluster(3, options=HTTP) as cluster:
+        for number in range(recoveries):
+            cluster.token_file()
+            cluster.digests()
+            survivor = cluster.followers()[0]
+            survivor.kill()
+            lost_index = write_until_lost(cluster, cluster.leader())
+            for node in cluster.up():
+                node.kill()
+            recover(cluster, survivor)
+            if number == recoveries - 1:
+                expect_order(cluster, survivor, lost_index)
+            for node in cluster.nodes:
+                if node is not survivor:
+                    shutil.rmtree(node.data)
+                    node.start(join=cluster.entrance(survivor))
+            cluster.wait_ready()
+            wait_until(lambda: cluster.count_voters() == 3, "three voters")
+        joined = cluster.followers()[0]
+        joined.kill()
+        cluster.restart(joined)  # it checks its files, whose terms and indexes have jumped
+        cluster.digests()
+
+
+@pytest.mark.parametrize("restores", [1, 2])
+def case_late_release_after_restore(restores):
+    """The second time the same snapshot is restored, and the index is of the first new log."""
+    with Cluster(1, options=HTTP) as cluster:
+        node, path = cluster.nodes[0], os.path.join(cluster.folder, "snapshot")
+        check(cluster.cli(node, "snapshot", "save", path)[0] == 0, "the snapshot is saved")
+        for _ in range(restores):
+            lost_index = write_until_lost(cluster, node)
+            restore(cluster, node, path)
+        expect_order(cluster, node, lost_index)
+
+
+def start_sidecar(cluster):
+    wait_reported(cluster)
+    sidecar = Sidecar(cluster, invite(cluster, cluster.leader()))
+    sidecar.redis_port = free_port()
+    sidecar.options += ["--redis", f"127.0.0.1:{sidecar.redis_port}"]
+    sidecar.join()
+    equal_digests(cluster.nodes[:3])
+    return sidecar
+
+
+def freeze(node):
+    def is_stopped():
+        with open(f"/proc/{node.process.pid}/stat", encoding="ascii") as stat:
+            return stat.read().rpartition(")")[2].split()[0] == "T"
+    node.pause()
+    wait_until(is_stopped, "the node has stopped")
+
+
+def lose_voters(cluster, survivor, sidecar):
+    for node in cluster.up():
+        if node is not sidecar:
+            node.kill()
+    recover(cluster, survivor)
+
+
+def await_following(sidecar):
+    sidecar.resume()
+    wait_until(lambda: sidecar.status()["generation"] == 2 and sidecar.is_ready(), "it follows")
+
+
+def case_late_release_at_a_sidecar():
+    """Without `index`, a frozen sidecar orders the release by an index of the lost log."""
+    with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        token_file = cluster.token_file()
+        survivor = cluster.followers()[0]
+        sidecar = start_sidecar(cluster)
+        survivor.kill()
+        write_entries(sidecar, LOST_WRITES)
+        late = connect(stack, sidecar, token_file, tls=False)
+        claim(late)
+        freeze(sidecar)
+        late.send_post("release", **LOCK, timeout_ms=60_000)
+        half_close(late)
+        lose_voters(cluster, survivor, sidecar)
+        claim(connect(stack, survivor, token_file))
+        write_entries(survivor, 2 * LOST_WRITES)
+        await_following(sidecar)
+        ended = end_of(late)
+        check(is_held(survivor), f"the late release has ended the lease: {ended}")
+        control = connect(stack, sidecar, token_file, tls=False)
+        check(control.post("release", **LOCK).status == 200, "the control is refused")
+        check(not is_held(survivor), "the control has ended nothing")
+
+
+def case_late_redis_release_at_a_sidecar():
+    """The survivor has missed an election, so the sidecar has a count of a term that it lacks."""
+    with redis_cluster(3) as cluster:
+        leader, (survivor, successor) = cluster.leader(), cluster.followers()
+        sidecar = start_sidecar(cluster)
+        await_port(survivor.redis_port)
+        survivor.kill()
+        code, _, said = cluster.cli(leader, "cluster", "transfer", successor.status()["node_id"])
+        check(code == 0, f"transfer: {said}")
+        await_port(sidecar.redis_port)
+        with Wire(sidecar.redis_port, timeout_s=60) as late:
+            for key in (*range(LOST_WRITES), "k"):
+                check(late.ask("SET", key, "v", "NX", "PX", TTL_MS) == "OK", "a lock")
+            time.sleep(1)  # a sidecar learns the leader's count twice a second
+            late.ask("GET", "k")
+            freeze(sidecar)
+            late.socket.sendall(encode(*RELEASE, "k", "v"))
+            late.socket.shutdown(socket.SHUT_WR)
+            lose_voters(cluster, survivor, sidecar)
+            await_port(survivor.redis_port)
+            with Wire(survivor.redis_port) as again, Wire(sidecar.redis_port) as control:
+                check(again.ask("SET", "k", "v", "NX", "PX", TTL_MS) == "OK", "Alice locks again")
+                await_following(sidecar)
+                ended = late.rest()
+                check(again.ask("GET", "k") == b"v", f"the late release has unlocked: {ended}")
+                await_port(sidecar.redis_port)
+                check(control.ask(*RELEASE, "k", "v") == 1, "the control is refused")
