@@ -297,6 +297,9 @@ static bool apply(void)
     uint32_t before = 0;
     struct fsm *fsm = load_table(&before);
     fsm_apply(fsm, fsm_index(fsm) + 1, &entry, NULL, NULL);
+    struct fsm_stats stats;
+    fsm_stats(fsm, &stats);
+    search_reach(stats.tickets > 0, "ticket stored");
     store_table(fsm);
     search_require(cluster->state_format == max_u64(before, needed),
                    "the state has the format of the newest entry that it has applied");
@@ -327,6 +330,9 @@ static unsigned begin(const void *row_bounds)
     struct fsm *fsm = fsm_create();
     fsm_apply(fsm, 1, &(struct entry){.commands = commands, .command_count = 2}, NULL, NULL);
     world.origin = fsm_token(fsm);
+    const struct command rival = {
+        .origin = world.origin, .sequence = ++world.sequence, .op = request_of_rival()};
+    fsm_apply(fsm, 2, &(struct entry){.commands = &rival, .command_count = 1}, NULL, NULL);
     store_table(fsm);
     return STEP_COUNT;
 }
@@ -430,7 +436,7 @@ int main(int argc, char **argv)
         {"two-releases",
          SEARCH_TIER_CI,
          &(const struct bounds){0},
-         {"refused", "fitted", "newest format", "downgraded", "kept as a spare"},
+         {"refused", "fitted", "newest format", "downgraded", "kept as a spare", "ticket stored"},
          NULL},
         {"limit-unheard-downgrade",
          SEARCH_TIER_CI,

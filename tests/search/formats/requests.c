@@ -48,6 +48,13 @@ struct sample_request request_at(unsigned idx)
     return requests[idx];
 }
 
+struct op request_of_rival(void)
+{
+    struct op op = {.kind = OP_KIND_CLAIM, GRANT(1)};
+    op.owner = slice_text("rival");
+    return op;
+}
+
 uint32_t request_optional_format(const struct op *op)
 {
     if (op->may_extend || op->may_share_ticket) {

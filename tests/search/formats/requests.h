@@ -15,6 +15,9 @@ struct sample_request {
 
 struct sample_request request_at(unsigned idx);
 
+/* Returns another owner's claim of the key that the waits ask for, so that they draw tickets. */
+struct op request_of_rival(void);
+
 /* Returns the oldest format that has all optional flags of `op`, or 0 if it has none. */
 uint32_t request_optional_format(const struct op *op);
 
