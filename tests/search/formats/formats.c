@@ -8,7 +8,8 @@
  *
  *   - An entry or a snapshot names the format of all that it holds. So a release that would apply
  *     it differently stops. Nothing else is needed to keep the replicas equal.
- *   - The format rises only as far as a request needs, and as all voters and standbys have reported.
+ *   - The format rises only as far as a request needs, and as all voters and standbys have
+ * reported.
  *   - A request is refused, or loses an optional flag, only while one of them lacks that format.
  *   - No voter or standby meets an entry that it cannot read.
  *

@@ -1,13 +1,18 @@
+/* The sample requests, and the formats that the manual gives them. */
 #include "tests/search/formats/requests.h"
 
 #include "fsm/base/check.h"
 
-#define TEXT(text)        {(const uint8_t *)(text), sizeof(text) - 1}
-#define ON(space, number) .ns = TEXT(space), .owner = TEXT("a"), .keys = &keys[number], .key_count = 1
-#define GRANT(number)     ON("n", number), .ttl_ms = 1000
-#define HTTP              .remote = true, .may_be_late = true
-#define PERMIT            .permits = &permit, .permit_count = 1
-#define INVITATION        .kind = OP_KIND_INVITE, .invite = {hash, sizeof hash}, .now_s = 1
+#define TEXT(text)                                                                                 \
+    {                                                                                              \
+        (const uint8_t *)(text), sizeof(text) - 1                                                  \
+    }
+#define ON(space, number)                                                                          \
+    .ns = TEXT(space), .owner = TEXT("a"), .keys = &keys[number], .key_count = 1
+#define GRANT(number) ON("n", number), .ttl_ms = 1000
+#define HTTP          .remote = true, .may_be_late = true
+#define PERMIT        .permits = &permit, .permit_count = 1
+#define INVITATION    .kind = OP_KIND_INVITE, .invite = {hash, sizeof hash}, .now_s = 1
 
 static const struct key_item keys[] = {{.key = TEXT("k")}, {.key = TEXT("l")}};
 static const struct permit permit = {.key = TEXT("pool"), .weight = 1, .limit = 1};
@@ -32,13 +37,20 @@ static const struct sample_request requests[REQUEST_COUNT] = {
     {"a wait", 4, {.kind = OP_KIND_ACQUIRE, GRANT(1), PERMIT, .ticket = true}},
     {"a claim with a permit", 4, {.kind = OP_KIND_CLAIM, GRANT(0), PERMIT, .fence_permits = true}},
     {"a renewal over HTTP", 4, {.kind = OP_KIND_RENEW, GRANT(0), HTTP}},
-    {"a release over HTTP", 4, {.kind = OP_KIND_RELEASE, ON("n", 0), .remote = true, .ordered = true}},
+    {"a release over HTTP",
+     4,
+     {.kind = OP_KIND_RELEASE, ON("n", 0), .remote = true, .ordered = true}},
     {"a claim over HTTP",
      4,
      {.kind = OP_KIND_CLAIM, GRANT(0), HTTP, .ordered = true, .may_extend = true}},
     {"a shared wait over HTTP",
      4,
-     {.kind = OP_KIND_ACQUIRE, GRANT(1), PERMIT, HTTP, .ticket = true, .ordered = true,
+     {.kind = OP_KIND_ACQUIRE,
+      GRANT(1),
+      PERMIT,
+      HTTP,
+      .ticket = true,
+      .ordered = true,
       .may_share_ticket = true}},
 };
 

@@ -1,1 +1,2 @@
+# The search through a restore or a recovery.
 tenure_search(losses SOURCES table.c LIBS fsm)

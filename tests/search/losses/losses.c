@@ -439,7 +439,9 @@ static void load(const uint8_t *bytes, size_t len)
 #define INDEXES    (WITH(STEP_CLAIM_K) | WITH(STEP_GIVE_UP_INDEXED))
 #define CHANNELS   (WITH(STEP_CLAIM_K) | WITH(STEP_TICK) | WITH(STEP_GIVE_UP_CHANNEL))
 #define LEASE_SITUATIONS                                                                           \
-    {"adopted", "re-established", "listed again", "marker restored", "lease recovered"}
+    {                                                                                              \
+        "adopted", "re-established", "listed again", "marker restored", "lease recovered"          \
+    }
 #define BOUNDS(...) (&(const struct bounds){__VA_ARGS__})
 
 int main(int argc, char **argv)

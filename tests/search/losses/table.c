@@ -1,3 +1,4 @@
+/* Applies commands to the state machine, and passes it through its snapshot. */
 #include "tests/search/losses/table.h"
 
 #include <string.h>
