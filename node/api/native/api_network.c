@@ -85,6 +85,19 @@ void api_log_out_revoked(struct api *api, const struct access *access)
     }
 }
 
+void api_close_network_clients(struct api *api)
+{
+    if (api->network == NULL) {
+        return;
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, port_clients(api->network))
+    {
+        port_client_close(CONTAINER_OF(link, struct port_client, link));
+    }
+}
+
 void api_network_stats(const struct api *api, struct api_network_stats *out_stats)
 {
     *out_stats = api->network_stats;

@@ -5,12 +5,14 @@ import contextlib
 import os
 import shutil
 import socket
+import subprocess
 import time
 
 import pytest
 
+from api import ApiError
 from ephemeral_nodes import Sidecar, invite
-from harness import Cluster, check, equal_digests, free_port, wait_until
+from harness import Cluster, Node, check, equal_digests, free_port, wait_until
 from http_api import HTTP
 from ordered_writes import connect, end_of, half_close, wait_reported
 from redis_port import Wire, await_port, encode, redis_cluster
@@ -198,3 +200,55 @@ def case_late_redis_release_at_a_sidecar():
                 check(again.ask("GET", "k") == b"v", f"the late release has unlocked: {ended}")
                 await_port(sidecar.redis_port)
                 check(control.ask(*RELEASE, "k", "v") == 1, "the control is refused")
+
+
+def start_spare_with_certificate(cluster):
+    """The cluster gives a spare no certificate for its network port. Returns it and its own."""
+    certificate, key = f"{cluster.folder}/own.pem", f"{cluster.folder}/own.key"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
+                    "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=own", "-addext",
+                    "subjectAltName=DNS:localhost", "-keyout", key, "-out", certificate],
+                   check=True, capture_output=True)
+    spare = Node(cluster, len(cluster.nodes) + 1)
+    spare.options += ["--no-vote", "--api-tls-cert", certificate, "--api-tls-key", key]
+    spare.start(join=cluster.entrance(cluster.leader()))
+    cluster.nodes.append(spare)
+    cluster.wait_ready()
+    wait_until(spare.is_member, "the spare is a member")
+    equal_digests(cluster.nodes[:3])
+    return spare, {"ca_file": certificate, "name": "localhost"}
+
+
+def clock_ms_of(node):
+    with node.api() as api:
+        return api.retry(lambda: api.result("take", key="other", owner="other",
+                                            ttl_ms=TTL_MS))["clock_ms"]
+
+
+@pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl")
+def case_late_release_on_a_lost_channel():
+    """The channel is opened and closed in the lost log, and a frozen sidecar has its release."""
+    with Cluster(3, with_api=True) as cluster, contextlib.ExitStack() as stack:
+        token_file = cluster.token_file()
+        leader, survivor = cluster.leader(), cluster.followers()[0]
+        sidecar, trust = start_spare_with_certificate(cluster)
+        survivor.kill()
+        channel = {"!channel": 7, "channel_ms": clock_ms_of(sidecar)}
+        late = stack.enter_context(sidecar.remote(token_file, timeout_s=60, **trust))
+        late.result("claim", **LOCK, ttl_ms=TTL_MS, **channel)
+        freeze(sidecar)
+        late.send("release", **LOCK, **channel, timeout_ms=60_000)
+        stack.enter_context(leader.remote(token_file)).result("close_channel", **channel)
+        lose_voters(cluster, survivor, sidecar)
+        wait_until(lambda: clock_ms_of(survivor) >= channel["channel_ms"], "the clock is back")
+        channel = {"!channel": 8, "channel_ms": clock_ms_of(survivor)}
+        with survivor.api() as api:
+            check(api.claim(**LOCK, ttl_ms=TTL_MS, **channel)["outcome"] == "GRANTED", "again")
+        await_following(sidecar)
+        with contextlib.suppress(ApiError):
+            late.receive()
+        write_entries(sidecar, 1)
+        check(is_held(survivor), "the late release has ended the lease")
+        with sidecar.remote(token_file, **trust) as control:
+            control.retry(lambda: control.result("release", **LOCK, **channel))
+        check(not is_held(survivor), "the control has ended nothing")

@@ -12,7 +12,8 @@
  *   - 1.3, "Grace": nobody adopts a key within the grace period after a loss.
  *   - A recovery keeps each lease, and a restore only teardown markers, with token and a full TTL.
  *
- * Two limits of P13, which docs/backup.md states, each have a row that finds them.
+ * Two limits of P13, which docs/backup.md states, each have a row that finds them. The table alone
+ * cannot refuse a channel of the lost log, so a sidecar drops those writes itself (node.c).
  *
  * Assumed: the wall clock gives a token floor above all earlier tokens, and a second passes between
  * two losses. A late release arrives within DELAY_ENTRIES_MAX entries.
