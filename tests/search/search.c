@@ -171,6 +171,7 @@ void search_require(bool holds, const char *rule)
     _exit(is_expected ? 0 : 1);
 }
 
+/* This calls what a handler must not, at the risk of a second crash in a search that has failed. */
 static void on_crash(int number)
 {
     (void)number;
@@ -222,7 +223,8 @@ static bool run_row(void)
 {
     const int crashes[] = {SIGABRT, SIGILL, SIGSEGV, SIGTRAP};
     for (size_t idx = 0; idx < sizeof crashes / sizeof crashes[0]; idx++) {
-        (void)signal(crashes[idx], on_crash);
+        const struct sigaction action = {.sa_handler = on_crash, .sa_flags = (int)SA_RESETHAND};
+        CHECK(sigaction(crashes[idx], &action, NULL) == 0);
     }
     search.arrivals = map_zeros(STATES_MAX * sizeof *search.arrivals);
     search.step = NO_STEP;
