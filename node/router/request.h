@@ -152,6 +152,8 @@ struct request {
     uint64_t unanswered_id;
     /* op.seen of the newest withdrawal that was dropped because this request used the ticket. */
     struct position inherited;
+    /* Another acquire has left its ticket to this one, which has to withdraw it. */
+    bool is_heir;
 
     /* The remaining fields are used by reads only. */
 

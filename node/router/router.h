@@ -39,7 +39,8 @@
  *     confirmed too, and the request is resubmitted under a new one.
  *   - When an acquire stops waiting without a grant, the router withdraws its ticket. With `stay`
  *     it does so only if the reply did not reach the client. While the router closes, it leaves
- *     the ticket of a client with a channel.
+ *     the ticket of a client with a channel. If another acquire of that owner and key is under
+ *     way, the withdrawal is put off until that one ends.
  *
  * States of a number (struct job):
  *

@@ -22,6 +22,7 @@ struct withdrawal {
     uint8_t names[]; /* the bytes of the namespace, the owner and the key */
 };
 
+static bool is_granted(const struct request *request);
 static bool may_have_ticket(const struct request *request);
 static struct withdrawal *withdrawal_create(const struct op *acquire);
 static struct slice copy_name(struct slice name, uint8_t **at);
@@ -31,17 +32,18 @@ void withdrawals_answered(struct router *router, struct request *request)
 {
     /* An acquire that was never sent may continue the ticket of an earlier one. That ticket goes
      * only if the caller has hung up, since the reply says that nothing was done. */
-    enum status status = request->part_one.status;
-    bool is_unsent = (status == STATUS_DEADLINE || status == STATUS_NO_LEADER) &&
-                     request->refusal == NULL && !request->asked->op.ordered;
-    if (request->asked->op.kind != OP_KIND_ACQUIRE || !(is_unsent || may_have_ticket(request))) {
+    bool has_ticket = may_have_ticket(request);
+    bool is_unsent = !has_ticket && !request->asked->op.ordered &&
+                     status_class(request->part_one.status) == STATUS_CLASS_NOT_DONE;
+    if (request->asked->op.kind != OP_KIND_ACQUIRE || !(is_unsent || has_ticket)) {
         return;
     }
     /* A client with a channel fails over when its node stops, and continues the ticket there. */
     if (router->closing && request->asked->op.channel.id != 0) {
         return;
     }
-    if (request->asked->stay && !is_unsent) {
+    bool stays = request->asked->stay && !is_granted(request);
+    if (stays && !is_unsent) {
         kept_tickets_add(&router->kept_tickets, &request->asked->op);
     }
     /* The names are copied now, since the client's request may be gone when its reply is lost. */
@@ -52,7 +54,7 @@ void withdrawals_answered(struct router *router, struct request *request)
             position_before(seen, request->inherited) ? request->inherited : seen;
         withdrawal->unanswered_id = request->unanswered_id;
     }
-    if (request->asked->stay || is_unsent) {
+    if (stays || is_unsent) {
         request->withdrawal = withdrawal;
     } else {
         withdrawal_begin(router, withdrawal);
@@ -107,15 +109,25 @@ bool withdrawals_block(const struct router *router, const struct request *reques
            barriers_block_owner(&router->withdrawing, asked->op.ns, asked->op.owner);
 }
 
-/* Returns true unless it is certain that an answered acquire has left no ticket behind. */
+static bool is_granted(const struct request *request)
+{
+    return request->part_one.status == STATUS_OK &&
+           request->outcome_one.outcome.kind == OUTCOME_KIND_GRANTED;
+}
+
+/* Returns true unless it is certain that an answered acquire has left no ticket behind. An heir's
+ * own outcome proves nothing: the other acquire may have written the ticket even after a grant. */
 static bool may_have_ticket(const struct request *request)
 {
+    if (request->is_heir) {
+        return true;
+    }
     if (request->part_one.status != STATUS_OK) {
         return request->refusal != NULL ||
                status_class(request->part_one.status) == STATUS_CLASS_MAYBE;
     }
-    const struct outcome *outcome = &request->outcome_one.outcome;
-    return outcome->kind != OUTCOME_KIND_GRANTED && (outcome->queued || request->refusal != NULL);
+    return !is_granted(request) &&
+           (request->outcome_one.outcome.queued || request->refusal != NULL);
 }
 
 static struct withdrawal *withdrawal_create(const struct op *acquire)
@@ -154,12 +166,15 @@ static struct slice copy_name(struct slice name, uint8_t **at)
 }
 
 /* Submits the withdrawal. Frees it instead if the node can send nothing any more, or if another
- * acquire still waits with the same ticket. That one's withdrawal then stands for both. */
+ * acquire still waits with the same ticket. That heir withdraws it, however its own wait ends. */
 static void withdrawal_begin(struct router *router, struct withdrawal *withdrawal)
 {
     struct request *heir = waiters_ticket_user(router->waiters, &withdrawal->asked.op);
-    if (heir != NULL && position_before(heir->inherited, withdrawal->asked.op.seen)) {
-        heir->inherited = withdrawal->asked.op.seen;
+    if (heir != NULL) {
+        heir->is_heir = true;
+        if (position_before(heir->inherited, withdrawal->asked.op.seen)) {
+            heir->inherited = withdrawal->asked.op.seen;
+        }
     }
     if (router->ended || heir != NULL) {
         free(withdrawal);

@@ -236,6 +236,54 @@ UNIT_WITH(test_router__a_ticket_stays_while_another_call_waits_with_it, bed_set_
     assert_int_equal(tickets(bed), 0);
 }
 
+UNIT_WITH(test_router__an_heir_that_is_never_sent_withdraws_the_ticket, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    uint32_t first = queue_up(bed, "a", 50000, false);
+    router_hold_commands(bed->router, true);
+    uint32_t heir = ask(bed, "a", 50000, false);
+    bed_abandon(bed, first);
+    bed_run(bed, 60000);
+    assert_int_equal(bed->calls[heir].status, STATUS_DEADLINE);
+    router_hold_commands(bed->router, false);
+    bed_turn(bed);
+    assert_int_equal(last_sent(bed), OP_KIND_WITHDRAW);
+}
+
+UNIT_WITH(test_router__an_heir_withdraws_a_ticket_that_is_newer_than_its_grant, bed_set_up,
+          bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    bed_release(bed, "k", "holder");
+    uint32_t heir = ask(bed, "a", 50000, true);
+    uint32_t grant = bed->sending_count - 1;
+    bed_apply(bed, grant);
+    bed_take(bed, "k", "rival", 5000);
+    bed_serve(bed, bed->sending_count - 1);
+    uint32_t given_up = ask(bed, "a", 50000, false);
+    bed_apply(bed, bed->sending_count - 1);
+    assert_int_equal(tickets(bed), 1);
+    bed_abandon(bed, given_up);
+    bed_reply(bed, grant);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[heir].outcome, OUTCOME_KIND_GRANTED);
+    assert_int_equal(tickets(bed), 0);
+}
+
+UNIT_WITH(test_router__a_caller_that_hangs_up_while_the_leader_is_busy_loses_its_ticket, bed_set_up,
+          bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    queue_up(bed, "a", 700, true);
+    bed_run(bed, 700);
+    uint32_t next = ask(bed, "a", 700, true);
+    bed_refuse(bed, bed->sending_count - 1, STATUS_BUSY);
+    assert_int_equal(tickets(bed), 1);
+    bed_abandon(bed, next);
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 0);
+}
+
 UNIT_WITH(test_router__a_closing_node_withdraws_the_tickets_that_do_not_stay, bed_set_up,
           bed_tear_down)
 {
