@@ -139,6 +139,30 @@ async def test_a_timeout_fails_no_other_call_and_its_late_grant_is_released(node
 
 
 @crowded
+async def test_after_a_timeout_the_key_is_not_read_before_the_late_reply(node, client):
+    other = await node.start(client, "held-other")
+    with pytest.raises(UnknownError):
+        await (await node.start(client, "held", deadline_ms=500))
+    with pytest.raises(UnavailableError):
+        await client.owner("held", deadline_ms=100)
+    assert node.about("held") == [("claim", None)]
+    node.grant("held-other")
+    assert await other
+
+
+@crowded
+async def test_another_loop_closes_the_connection_of_a_late_reply_before_it_asks(node, client):
+    other = await node.start(client, "held-other")
+    with pytest.raises(UnknownError):
+        await (await node.start(client, "held", deadline_ms=500))
+    await asyncio.to_thread(asyncio.run, client.renew("held", ttl_ms=TTL_MS))
+    with pytest.raises(BrokenPipeError):
+        node.grant("held", token=7)
+    with pytest.raises(UnknownError):
+        await other
+
+
+@crowded
 async def test_a_connection_with_only_abandoned_requests_is_closed(node, client):
     tasks = [await node.start(client, key) for key in ("held-1", "held-2")]
     for task in tasks:

@@ -9,11 +9,13 @@ and that the caller will never see.
 
 from __future__ import annotations
 
+import socket
 import weakref
 from functools import partial
 from typing import Any, Callable, TypeVar
 
 from tenure._internal.protocol.protocol import Request
+from tenure._internal.rpc import sockets
 from tenure._internal.rpc.call import (
     ACQUIRING,
     ANSWER_GRACE_NS,
@@ -27,7 +29,7 @@ from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pipeline import SharedPipeline
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
-from tenure._internal.rpc.runtime import Work
+from tenure._internal.rpc.runtime import Latch, Work
 from tenure._internal.rpc.slots import Lane, Slot
 from tenure._internal.rpc.undoing import Abandoned
 from tenure.errors import TenureError, UnavailableError, UnknownError
@@ -38,6 +40,7 @@ _RELEASE_NS_MIN = 40 * NS_PER_MS
 _RELEASE_NS_MAX = 1000 * NS_PER_MS  # for which an interrupted caller waits for the cleanup
 _UNDO_NS = 5000 * NS_PER_MS  # for each step of a worker that cleans up
 _CHECK_NS = 1000 * NS_PER_MS
+_POLL_NS = 5 * NS_PER_MS  # for a worker of another event loop
 
 _LANES = dict.fromkeys((*RENEWALS, "release", "release_all"), Lane.RENEW)
 _CALL, _BACKGROUND = Lane.CALL, Lane.BACKGROUND  # A lookup in an enum costs as much as a call.
@@ -51,6 +54,9 @@ _Answer = TypeVar("_Answer")
 
 class Driver:
     """Makes one call. Its lane follows from its method, unless the caller names one."""
+
+    _is_disarmed = False  # The cleanup must begin no release.
+    _release_expiry_ns = 0  # of the release that it has begun
 
     def __init__(
         self, pool: Pool, call: Call, lane: Lane | None = None, stamp: object = None
@@ -265,10 +271,30 @@ class Driver:
         call, runtime = self._call, self._pool.runtime
         until_ns = min(now_ns() + _RELEASE_NS_MAX, call.expiry_ns)
         retire = partial(connection.give_up, call) if connection and connection.is_remote else None
-        ended = self._pool.undoing.start(runtime, Abandoned(call.whole_request(), retire), work)
+        write = Abandoned(call.whole_request(), retire, self._disarm)
+        ended = self._pool.undoing.start(runtime, write, work)
         if ended is not None and call.request.method in ACQUIRING and now_ns() < until_ns:
             await runtime.finish(ended.wait(until_ns))
         return ended is not None
+
+    async def _disarm(self, ended: Latch, until_ns: int) -> bool:
+        """Runs in another event loop, whose next call could see this call's grant. The worker gets
+        a second at most, since its loop may not be running. After that it releases nothing, and a
+        local node gets the hang-up, so that it takes no grant back later."""
+        if not (self._is_disarmed or ended.is_stranded):
+            at_ns = now_ns()
+            await self._poll(ended, at_ns + min((until_ns - at_ns) // 2, _RELEASE_NS_MAX))
+        self._is_disarmed = True
+        connection = self._shared.connection if self._shared is not None else None
+        if connection is not None and not connection.is_remote and self._call.is_pending:
+            with sockets.ignoring_kernel_errors():
+                connection.socket.shutdown(socket.SHUT_RDWR)
+        await self._poll(ended, min(self._release_expiry_ns, until_ns))
+        return ended.is_open or self._release_expiry_ns <= until_ns
+
+    async def _poll(self, ended: Latch, until_ns: int) -> None:
+        while not ended.is_open and (at_ns := now_ns()) < until_ns:
+            await self._pool.runtime.sleep_until(min(at_ns + _POLL_NS, until_ns))
 
     async def _follow_shared(self, shared: SharedPipeline) -> None:
         while self._call.is_pending:
@@ -299,7 +325,10 @@ class Driver:
     async def _release(self, deadline_ns: int) -> None:
         """Releases the call's new grants. If that fails, they end with their TTL."""
         if (release := self._call.undo_request()) is not None:
-            await self._try(release, deadline_ns)
+            # ``_disarm`` sets the flag before it reads the expiry, so one side sees the other.
+            self._release_expiry_ns = deadline_ns + ANSWER_GRACE_NS
+            if not self._is_disarmed:
+                await self._try(release, deadline_ns)
 
     async def _try(self, request: Request, deadline_ns: int) -> Any:
         """Makes a call of the cleanup, and returns None if it fails. Unlike ``run`` it does not

@@ -6,12 +6,13 @@ granted, and the client's next calls about those keys wait for that worker.
 
 A call from another event loop cannot wait for it, and a renewal must not wait for a node that may
 hang. At the network port they retire the write's channel instead, and wait until that is closed.
-Only they do, because a close holds up all calls of the client.
+Only they do, because a close holds up all calls of the client. A call from another loop also takes
+the write away from its worker, which could otherwise end a lease that this call has seen.
 """
 
 from __future__ import annotations
 
-from typing import Callable, Iterable, NamedTuple
+from typing import Awaitable, Callable, Iterable, NamedTuple
 
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import RENEWALS, Call
@@ -20,10 +21,12 @@ from tenure._internal.rpc.runtime import Latch, Runtime, Work, try_spawn
 
 
 class Abandoned(NamedTuple):
-    """A write. At the network port, ``retire`` retires its channel unless it has been answered."""
+    """A write. At the network port, ``retire`` retires its channel unless it has been answered.
+    ``disarm`` makes the write and its worker harmless by the given instant, or returns False."""
 
     request: Request
     retire: Callable[[], None] | None = None
+    disarm: Callable[[Latch, int], Awaitable[bool]] | None = None
 
 
 class Undoing:
@@ -54,12 +57,17 @@ class Undoing:
     async def wait(self, request: Request | None, until_ns: int) -> bool:
         """Waits for the writes that could touch the request's keys, or with None for all. Returns
         False if one of them lasts longer."""
-        for ended, (write, retire) in list(self.writes.items()):
+        for ended, (write, retire, disarm) in list(self.writes.items()):
             is_over = ended.is_open or ended.is_stranded or not ended.is_ours
             if is_over or request is None or _overlap(write, request):
                 if is_over or not ended.is_in_reach:
                     if retire is not None:
                         retire()
+                    if disarm and ended.is_ours and not ended.is_open:
+                        # A stranded write is forgotten below, so any call has to disarm it.
+                        is_at_risk = request and (is_over or request.owner in (None, write.owner))
+                        if is_at_risk and not await disarm(ended, until_ns):
+                            return False
                 elif not await ended.wait(until_ns):
                     return False
             if is_over:
@@ -73,7 +81,7 @@ class Undoing:
         for call in calls:
             if call.request.method in RENEWALS:
                 renewals.setdefault((call.request.namespace, call.request.owner), []).append(call)
-        for ended, (write, retire) in list(self.writes.items()):
+        for ended, (write, retire, _) in list(self.writes.items()):
             for call in renewals.get((write.namespace, write.owner), ()):
                 if not may_shorten(write, call.request):
                     continue
