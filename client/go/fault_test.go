@@ -187,6 +187,22 @@ func TestFrozenNodeDoesNotCarryOutALateTake(t *testing.T) {
 	must(t, held.Unlock())
 }
 
+// A node takes back a grant that it cannot write. A read that overtook that reply could show it.
+func TestReadAfterATimeoutStaysBehindTheLateReply(t *testing.T) {
+	t.Parallel()
+	r := newSocketRelay(t, newNode(t))
+	c := tenuretest.NewClient(t, r.address)
+	lock(t, c, "first", tenure.Options{TTL: time.Hour})
+	r.frozen.Store(r.accepted.Load()) // A new connection would get through.
+	_, err := c.Claim(within(t, 200*time.Millisecond), "key", none)
+	wantError(t, err, context.DeadlineExceeded)
+	_, err = c.Holder(within(t, 500*time.Millisecond), "key")
+	wantError(t, err, context.DeadlineExceeded)
+	r.frozen.Store(0)
+	_, err = c.Holder(within(t, hangLimit), "key")
+	must(t, err)
+}
+
 func TestDelayedTakeMeetsAClosedChannel(t *testing.T) {
 	t.Parallel()
 	r, key := newRelay(t, 0), t.Name()
