@@ -1,6 +1,7 @@
 /* The consistency check. Nodes with a log exchange digests of their state, and digest_vote.h
  * compares them. A node that differs from the majority serves no client and transfers leadership to
- * a voter of that majority. If no majority agrees, no node serves. */
+ * a voter of that majority. If no majority agrees, no node serves. The replica stores either
+ * finding, so that a restart does not end it. */
 #ifndef NODE_DISPATCH_CONSISTENCY_H_
 #define NODE_DISPATCH_CONSISTENCY_H_
 

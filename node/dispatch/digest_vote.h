@@ -17,8 +17,13 @@
  * comparison. It goes on comparing, and is consistent again once its digest equals the majority's,
  * after a snapshot or because the differing data is gone.
  *
- * Pure. Memory is bounded: the latest DIGEST_VOTE_WORDS_MAX digests of each voter are kept,
- * including those for indexes that this node has not reached yet. */
+ * Neither a restart nor a change of the voters is evidence about a state. So DIFFERS and SPLIT
+ * outlast a restart (digest_vote_recall()), and a change of the voters ends only a split in which
+ * no remaining voter differs from this node.
+ *
+ * Pure. Memory is bounded: the latest DIGEST_VOTE_WORDS_MAX digests of each peer are kept,
+ * including those for indexes that this node has not reached yet, and those of a peer whose
+ * promotion it has not seen yet. */
 #ifndef NODE_DISPATCH_DIGEST_VOTE_H_
 #define NODE_DISPATCH_DIGEST_VOTE_H_
 
@@ -45,6 +50,7 @@ struct digest_vote_report {
 
 struct digest_vote_node {
     uint64_t id;
+    bool votes; /* The node is a voter of the current configuration. */
     /* The node's latest digests, unordered. */
     struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
 };
@@ -57,6 +63,7 @@ enum digest_vote_verdict {
 
 struct digest_vote_finding {
     enum digest_vote_verdict verdict;
+    bool is_conclusive; /* Voters that have not reported could not have changed the verdict. */
     uint64_t index;     /* the log index at which digests were compared; 0: no comparison yet */
     uint64_t digest;    /* the digest that the most voters reported for that index */
     uint32_t reporters; /* number of voters that reported a digest for that index */
@@ -65,15 +72,15 @@ struct digest_vote_finding {
 
 struct digest_vote {
     struct digest_vote_node self;
-    bool self_votes;
-    /* The digests of each voter except this node. */
-    struct digest_vote_node voters[DIGEST_VOTE_VOTERS_MAX];
-    uint32_t voter_count;
+    uint32_t voter_count; /* the number of voters except this node */
 
     uint64_t applied_index; /* the last log index applied on this node; 0: none */
     uint64_t said_index;    /* the last index for which this node has computed a digest */
     uint64_t sent_index;    /* the last index whose digest was sent to the peers */
     uint64_t asked_index;   /* the highest index for which another voter has sent a digest */
+    /* While a verdict from before a restart stands: the lowest index at which a comparison can
+     * replace it, or UINT64_MAX until digest_vote_replayed(). Otherwise 0. */
+    uint64_t recalled_until_index;
     /* An entry was applied since digest_vote_quiet() last checked whether the log is idle. */
     bool moved;
     uint64_t quiet_since_ns;
@@ -87,14 +94,27 @@ struct digest_vote {
     uint64_t comparisons;  /* number of comparisons that reached a verdict */
     uint64_t differing_id; /* the last voter that was seen to differ from this node; 0: none */
     uint64_t differing_index;
+
+    /* The other voters, and as many other peers that have sent a digest as there is room for. */
+    uint32_t peer_count;
+    struct digest_vote_node peers[DIGEST_VOTE_VOTERS_MAX];
 };
 
 /* Initializes the comparison for a state that has applied the log up to `applied_index`. */
 void digest_vote_init(struct digest_vote *digest_vote, uint64_t applied_index);
 void digest_vote_set_timeout(struct digest_vote *digest_vote, uint64_t timeout_ns);
 
+/* Call after digest_vote_init() with the verdict, DIFFERS or SPLIT, that this node had before it
+ * restarted. It stands until a snapshot replaces the state, or a conclusive comparison follows
+ * digest_vote_replayed(). */
+void digest_vote_recall(struct digest_vote *digest_vote, enum digest_vote_verdict verdict);
+
+/* Records that the state includes the whole log that this node had when it started. A match at an
+ * earlier index proves nothing, since the wrong entry may come after it. May be called again. */
+void digest_vote_replayed(struct digest_vote *digest_vote);
+
 /* Sets the voters of the current configuration: at most DIGEST_VOTE_VOTERS_MAX ids, which may
- * include this node's. Digests from nodes that are no longer voters are dropped. */
+ * include this node's. The digests of other nodes do not count. */
 void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, const uint64_t *ids,
                             uint32_t count);
 
@@ -119,9 +139,12 @@ void digest_vote_record(struct digest_vote *digest_vote, uint64_t digest);
  * none. */
 bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_report *out_word);
 
+/* Returns true if this node is a voter whose state was not found to differ from the majority's. */
+bool digest_vote_reports(const struct digest_vote *digest_vote);
+
 /* Stores the digests that this node reports, for sending to a newly connected peer: at most
- * DIGEST_VOTE_WORDS_MAX, lowest index first. Returns their number, which is 0 if this node is not a
- * voter or its state was found to differ from the majority's. */
+ * DIGEST_VOTE_WORDS_MAX, lowest index first. Returns their number, which is 0 unless
+ * digest_vote_reports(). */
 uint32_t digest_vote_words(const struct digest_vote *digest_vote,
                            struct digest_vote_report *out_words);
 

@@ -222,8 +222,7 @@ static void on_work(uv_work_t *work)
         code = disk_watermark_write(disk);
         break;
     case JOB_MARK:
-        (void)!disk_mark_store(disk, DISK_MARK_INCOMPLETE, disk->job_incomplete,
-                               &disk->job_mark_failure);
+        (void)!disk_mark_store(disk, disk->job_mark, disk->job_sets_mark, &disk->job_mark_failure);
         break;
     case JOB_SPACE:
         code = job_space(disk);
@@ -251,6 +250,11 @@ static void disk_report(struct disk *disk, const char *line)
 static bool watermark_behind(const struct disk *disk)
 {
     return disk->noted > disk->watermark.index || atomic_load(&disk->segment_closed);
+}
+
+static bool is_mark_due(const struct disk *disk)
+{
+    return (disk->marks_to_set | disk->marks_to_clear) != 0;
 }
 
 static void job_done_watermark(struct disk *disk)
@@ -330,8 +334,10 @@ static void job_start(struct disk *disk, enum job_kind job)
         disk->job_watermark.index = disk->noted;
         disk->probe_ticket = ++disk->ticket;
     } else if (job == JOB_MARK) {
-        disk->job_incomplete = disk->incomplete;
-        disk->mark_due = false;
+        disk->job_sets_mark = disk->marks_to_set != 0;
+        unsigned *marks = disk->job_sets_mark ? &disk->marks_to_set : &disk->marks_to_clear;
+        disk->job_mark = (enum disk_mark)__builtin_ctz(*marks);
+        *marks &= ~(1u << disk->job_mark);
     } else if (job == JOB_REMOVE_OLD) {
         disk->job_keep_from = disk->keep_from;
         disk->job_sole = disk->sole;
@@ -347,7 +353,7 @@ static void job_start(struct disk *disk, enum job_kind job)
  * to test whether the disk hangs. */
 static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool probe)
 {
-    if (disk->mark_due) {
+    if (is_mark_due(disk)) {
         return JOB_MARK;
     }
     bool low = disk->io.capacity < CAPACITY_LOW_KIB;
@@ -444,11 +450,22 @@ void disk_note_configuration(struct disk *disk, raft_index index)
 
 void disk_note_incomplete(struct disk *disk, bool incomplete)
 {
-    disk->incomplete = incomplete;
-    disk->mark_due = true;
+    disk_note_mark(disk, DISK_MARK_INCOMPLETE, incomplete);
+}
+
+void disk_note_mark(struct disk *disk, enum disk_mark mark, bool set)
+{
+    unsigned bit = 1u << mark;
+    disk->marks_to_set = set ? disk->marks_to_set | bit : disk->marks_to_set & ~bit;
+    disk->marks_to_clear = set ? disk->marks_to_clear & ~bit : disk->marks_to_clear | bit;
     if (disk->job == JOB_NONE) {
         job_start(disk, JOB_MARK);
     }
+}
+
+bool disk_is_marking(const struct disk *disk)
+{
+    return is_mark_due(disk) || disk->job == JOB_MARK;
 }
 
 uint64_t disk_oldest_write(const struct disk *disk)
@@ -680,7 +697,7 @@ static void disk_continue_close(struct disk *disk)
         disk->term.ticket != 0 || disk_watch_scanning(disk->watch)) {
         return;
     }
-    if (disk->mark_due && !disk->failure_met) {
+    if (is_mark_due(disk) && !disk->failure_met) {
         job_start(disk, JOB_MARK);
         return;
     }

@@ -6,6 +6,7 @@
  *   <dir>/incomplete, <dir>/contradicted   marks about the log, normally absent
  *   <dir>/reserve    space to give back when the disk is full, so that releases go on
  *   <dir>/raft/      libraft's own files
+ *   <dir>/raft/quarantined, <dir>/raft/disputed   marks about the table, normally absent
  *   <dir>/owner-*, <dir>/raft/owner-*   which node wrote raft/ (disk_owner.c)
  *
  * Life cycle: disk_open() locks; the identity is loaded or stored; disk_verify() checks the log;
@@ -144,22 +145,32 @@ NODISCARD enum status disk_owner_record(struct disk *disk, struct disk_detail *o
  * committed. */
 uint64_t disk_watermark(const struct disk *disk);
 
-/* Facts about its log that a node must remember across restarts (log_audit.h). Each such mark is
- * stored as an empty file in the data directory. */
+/* Facts about its log (log_audit.h) or its table that a node must remember across restarts. Each
+ * such mark is stored as an empty file in the data directory. */
 enum disk_mark {
     DISK_MARK_INCOMPLETE,   /* The log may lack entries that this node acknowledged. */
     DISK_MARK_CONTRADICTED, /* A leader lacked entries that are committed in this node's log. */
+    /* The marks about the table are in raft/, so that a recovery by any release replaces them
+     * together with the log. */
+    DISK_MARK_QUARANTINED, /* The table differs from that of a majority of the voters. */
+    DISK_MARK_DISPUTED,    /* The table differs from a voter's, and either may be the right one. */
 };
 
-/* A mark is a fact about the log, stored as an empty file. disk_marked() returns true if the mark's
- * file exists, or if that can't be determined. disk_mark_store() durably sets or clears the mark,
- * and may return STATUS_IO. */
+/* disk_marked() returns true if the mark's file exists, or if that can't be determined.
+ * disk_mark_store() durably sets or clears the mark, and may return STATUS_IO. */
 bool disk_marked(const struct disk *disk, enum disk_mark mark);
 NODISCARD enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
                                       struct disk_detail *out_detail);
 
 /* Sets or clears DISK_MARK_INCOMPLETE in the background, on a disk that is started. */
 void disk_note_incomplete(struct disk *disk, bool incomplete);
+
+/* Likewise for any mark. Of the changes that wait, those that set a mark are stored first. A
+ * failure stops the node, and disk_close() waits for all changes. */
+void disk_note_mark(struct disk *disk, enum disk_mark mark, bool set);
+
+/* Returns true while a change of a mark is not durable yet. */
+bool disk_is_marking(const struct disk *disk);
 
 /* Starts libraft's disk backend on `loop`, and stores the raft_io for guard_create() in *out_io.
  * The loop is borrowed until disk_close() calls back. The reserve file (space set aside for a full

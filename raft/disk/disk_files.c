@@ -454,7 +454,27 @@ static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
 
 static const char *mark_name(enum disk_mark mark)
 {
-    return mark == DISK_MARK_INCOMPLETE ? "incomplete" : "contradicted";
+    static const char *const names[] = {
+        [DISK_MARK_INCOMPLETE] = "incomplete",
+        [DISK_MARK_CONTRADICTED] = "contradicted",
+        [DISK_MARK_QUARANTINED] = "raft/quarantined",
+        [DISK_MARK_DISPUTED] = "raft/disputed",
+    };
+    return names[mark];
+}
+
+/* Syncs the directory raft/. Returns 0, or -1 with errno. */
+static int sync_raft_dir(const struct disk *disk)
+{
+    int fd = openat(disk->dir_fd, "raft", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return -1;
+    }
+    int code = fsync(fd);
+    int error = errno;
+    (void)close(fd);
+    errno = error;
+    return code;
 }
 
 bool disk_marked(const struct disk *disk, enum disk_mark mark)
@@ -463,8 +483,8 @@ bool disk_marked(const struct disk *disk, enum disk_mark mark)
     return fstatat(disk->dir_fd, mark_name(mark), &info, 0) == 0 || errno != ENOENT;
 }
 
-/* Durably sets or clears `mark`, a fact about the log, by creating or removing its file. The file
- * is empty, so that a full disk is no obstacle and no write can tear it. */
+/* Durably sets or clears `mark` by creating or removing its file. The file is empty, so that a full
+ * disk is no obstacle and no write can tear it. */
 enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
                             struct disk_detail *out_detail)
 {
@@ -478,7 +498,8 @@ enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
     } else if (unlinkat(disk->dir_fd, name, 0) != 0 && errno != ENOENT) {
         return disk_failed(out_detail, "remove", name);
     }
-    return fsync(disk->dir_fd) == 0 ? STATUS_OK : disk_failed(out_detail, "sync", disk->dir);
+    int code = strchr(name, '/') != NULL ? sync_raft_dir(disk) : fsync(disk->dir_fd);
+    return code == 0 ? STATUS_OK : disk_failed(out_detail, "sync", disk->dir);
 }
 
 static enum status on_loss(void *ctx, struct disk_detail *out_detail)

@@ -21,7 +21,7 @@ enum job_kind {
     /* Writes the watermark file, which says how far the log is on disk and committed. The write
      * also serves to test whether the disk hangs. */
     JOB_WATERMARK,
-    JOB_MARK,  /* sets or clears the mark of an incomplete log */
+    JOB_MARK,  /* sets or clears one mark */
     JOB_SPACE, /* measures the free disk space */
     /* Allocates the reserve file, which sets space aside for a full disk. */
     JOB_RESERVE_MAKE,
@@ -158,10 +158,11 @@ struct disk {
     raft_term next_term; /* The term that the next set_vote writes. */
     struct term_write term;
 
-    /* True if DISK_MARK_INCOMPLETE has yet to be set or cleared, as `incomplete` says. */
-    bool mark_due;
-    bool incomplete;
-    bool job_incomplete;
+    /* The marks that have yet to be set, and to be cleared: a bit for each enum disk_mark. */
+    unsigned marks_to_set;
+    unsigned marks_to_clear;
+    enum disk_mark job_mark;
+    bool job_sets_mark;
     struct disk_detail job_mark_failure;
 
     struct barriers barriers;

@@ -139,7 +139,7 @@ static int on_snapshot(struct raft_fsm *raft_fsm, struct raft_buffer *buffers[],
 {
     struct fsm_adapter *adapter = adapter_of(raft_fsm);
     if (adapter->failed || adapter->raft->commit_index != adapter->raft->last_applied ||
-        adapter->snapshot != NULL) {
+        adapter->snapshot != NULL || adapter->defers_snapshots) {
         return RAFT_BUSY;
     }
     adapter->snapshot = table_copy_create(&adapter->copies, adapter->fsm, false);

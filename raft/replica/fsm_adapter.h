@@ -61,6 +61,7 @@ struct fsm_adapter {
     /* The verified snapshot that libraft is about to restore. */
     struct loaded_snapshot prepared;
     bool failed;
+    bool defers_snapshots; /* Set by the owner while no snapshot may begin. */
     uint64_t bytes_applied;
     /* The entries and bytes applied since the last snapshot. They decide when the next one is
      * due. */

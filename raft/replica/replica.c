@@ -439,6 +439,17 @@ static enum status start_or_stop(struct replica *replica, bool bootstrap)
     return status;
 }
 
+static enum replica_standing load_standing(const struct replica *replica)
+{
+    if (replica->disk == NULL) {
+        const struct replica_backend_files *files = replica->config.backend_files;
+        return files != NULL ? files->standing : REPLICA_STANDING_CONSISTENT;
+    }
+    return disk_marked(replica->disk, DISK_MARK_QUARANTINED) ? REPLICA_STANDING_WRONG
+           : disk_marked(replica->disk, DISK_MARK_DISPUTED)  ? REPLICA_STANDING_SUSPECTED
+                                                             : REPLICA_STANDING_CONSISTENT;
+}
+
 static enum status start(struct replica *replica, bool bootstrap, char *out_why)
 {
     replica->opening = true;
@@ -482,6 +493,8 @@ static enum status start(struct replica *replica, bool bootstrap, char *out_why)
         return status;
     }
     replica->opening = false;
+    replica->loaded_index = raft_last_index(&replica->raft);
+    replica->stored_standing = load_standing(replica);
     log_audit_start(replica->audit);
     return STATUS_OK;
 }

@@ -118,6 +118,42 @@ void replica_set_standing(struct replica *replica, enum replica_standing standin
     }
 }
 
+void replica_store_standing(struct replica *replica, enum replica_standing standing)
+{
+    if (standing == replica->stored_standing || !replica_running(replica)) {
+        return;
+    }
+    replica->stored_standing = standing;
+    if (replica->disk != NULL) {
+        /* The new mark goes first, so that a crash in between leaves one. */
+        if (standing != REPLICA_STANDING_CONSISTENT) {
+            bool is_wrong = standing == REPLICA_STANDING_WRONG;
+            disk_note_mark(replica->disk, is_wrong ? DISK_MARK_QUARANTINED : DISK_MARK_DISPUTED,
+                           true);
+        }
+        if (standing != REPLICA_STANDING_WRONG) {
+            disk_note_mark(replica->disk, DISK_MARK_QUARANTINED, false);
+        }
+        if (standing != REPLICA_STANDING_SUSPECTED) {
+            disk_note_mark(replica->disk, DISK_MARK_DISPUTED, false);
+        }
+        replica->adapter.defers_snapshots = true; /* until disk_turn() sees the marks stored */
+    } else if (replica->config.backend_files != NULL) {
+        replica->config.backend_files->standing = standing;
+    }
+}
+
+enum replica_standing replica_stored_standing(const struct replica *replica)
+{
+    return replica->stored_standing;
+}
+
+bool replica_has_replayed(const struct replica *replica)
+{
+    return replica_running(replica) &&
+           replica->raft.last_applied >= min_u64(replica->loaded_index, last_index(replica));
+}
+
 void replica_enter(struct replica *replica)
 {
     replica->depth++;
@@ -260,6 +296,8 @@ static void disk_turn(struct replica *replica, uint64_t now_ns)
     if (replica->disk != NULL) {
         disk_note_durable(replica->disk, guard_durable_index(replica->guard));
         disk_note_configuration(replica->disk, replica->raft.configuration_committed_index);
+        replica->adapter.defers_snapshots =
+            replica->adapter.defers_snapshots && disk_is_marking(replica->disk);
     } else if (replica->config.backend_files != NULL) {
         replica->config.backend_files->watermark = guard_durable_index(replica->guard);
     }

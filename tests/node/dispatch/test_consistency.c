@@ -199,3 +199,101 @@ UNIT_WITH(test_dispatch__an_idle_cluster_compares_once, bed_set_up, bed_tear_dow
     assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
     assert_int_equal(verdict_of(bed_leader(sim)), DIGEST_VOTE_VERDICT_EQUAL);
 }
+
+static bool is_ready(const struct sim_node *node)
+{
+    struct dispatch_view view;
+    dispatch_view(node->dispatch, &view);
+    return view.ready;
+}
+
+static struct sim_node *third_voter(struct sim *sim, const struct sim_node *a,
+                                    const struct sim_node *b)
+{
+    return &sim->nodes[0 + 1 + 2 - a->idx - b->idx];
+}
+
+/* A call that is answered although the simulator sees that states differ. */
+static struct bed_call ask_differing(struct sim_node *node, enum proto_method method,
+                                     const char *owner)
+{
+    struct bed_call call = bed_call_of(method, "k", owner);
+    assert_int_equal(bed_try(&call, node, 1000), STATUS_OK);
+    run_differing(node->sim, 2000);
+    assert_int_equal(call.replies, 1);
+    return call;
+}
+
+/* The fault was in memory, so the restart heals it. */
+UNIT_WITH(test_dispatch__a_healed_node_returns_to_an_idle_cluster, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *wrong = bed_follower(sim);
+    tamper(wrong);
+    run_differing(sim, 61000);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
+    uint64_t index = fsm_index(replica_fsm(wrong->replica));
+    sim_kill(wrong);
+    sim_start(wrong);
+    assert_int_equal(refusal_of(wrong), STATUS_QUARANTINED);
+    run_differing(sim, 3000);
+    assert_int_equal(fsm_index(replica_fsm(wrong->replica)), index);
+    assert_int_equal(dispatch_digest_vote(wrong->dispatch)->finding.index, index);
+    assert_true(is_ready(wrong));
+}
+
+static void on_reconfigured(struct reconfig_call *call, enum status status, const char *text)
+{
+    (void)text;
+    *(enum status *)call->ctx = status;
+}
+
+static void reconfigure(struct sim_node *node, enum reconfig_kind kind, uint64_t id)
+{
+    enum status status = STATUS_UNKNOWN;
+    struct reconfig_call call = {.request = {.kind = kind, .id = id, .force = true},
+                                 .deadline_ns = sim_local_ns(node) + 2000 * SIM_MS,
+                                 .on_done = on_reconfigured,
+                                 .ctx = &status};
+    assert_int_equal(dispatch_reconfigure(node->dispatch, &call), STATUS_OK);
+    sim_turn_soon(node);
+    run_differing(node->sim, 2500);
+    assert_int_equal(status, STATUS_OK);
+}
+
+/* The standby hears the leader and the wrong voter, and the third voter only late. The split ends
+ * when the wrong voter is removed or, if not `is_ended_by_removal`, when that digest arrives. */
+static void end_a_split(struct sim *sim, bool is_ended_by_removal)
+{
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *wrong = bed_follower(sim);
+    struct sim_node *late = third_voter(sim, leader, wrong);
+    struct sim_node *standby = &sim->nodes[BED_SPARE];
+    (void)bed_ask(leader, PROTO_METHOD_TAKE, "k", "alice");
+    run_differing(sim, 30000);
+    assert_true(sim_reads_own_table(standby));
+    tamper(wrong);
+    while (fsm_index(replica_fsm(late->replica)) < DIGEST_VOTE_STEP - 1) {
+        run_differing(sim, 1);
+    }
+    sim->network.ways[late->idx][standby->idx].refuses = 1000;
+    run_differing(sim, 2000);
+    assert_int_equal(verdict_of(standby), DIGEST_VOTE_VERDICT_SPLIT);
+    if (is_ended_by_removal) {
+        reconfigure(leader, RECONFIG_KIND_REMOVE, wrong->node_id);
+    }
+    sim->network.ways[late->idx][standby->idx].refuses = 0;
+    run_differing(sim, 5000);
+    assert_int_equal(verdict_of(standby), DIGEST_VOTE_VERDICT_EQUAL);
+    assert_int_equal(ask_differing(standby, PROTO_METHOD_OWNER, NULL).status, STATUS_OK);
+}
+
+UNIT_WITH(test_dispatch__a_split_ends_with_a_change_of_voters, bed_set_up, bed_tear_down)
+{
+    end_a_split(*state, true);
+}
+
+UNIT_WITH(test_dispatch__a_split_ends_with_a_late_digest, bed_set_up, bed_tear_down)
+{
+    end_a_split(*state, false);
+}

@@ -219,13 +219,13 @@ UNIT(test_digest_vote__a_voter_that_was_removed_has_no_say)
     assert_int_equal(judge(&bed), EQUAL);
     assert_int_equal(bed.agreement.finding.reporters, 3);
 
-    /* What the others said stays when one is added, who starts afresh. */
+    /* What the others said stays when one is added, whose early digest counts too. */
     bed_init(&bed, 2, true);
     speak(&bed, STEP, "aa");
     hear(&bed, 3, STEP, 'b');
     digest_vote_set_voters(&bed.agreement, SELF, (const uint64_t[]){3, 2, SELF}, 3);
     assert_int_equal(judge(&bed), EQUAL);
-    assert_int_equal(bed.agreement.finding.reporters, 2);
+    assert_int_equal(bed.agreement.finding.reporters, 3);
 }
 
 UNIT(test_digest_vote__a_wrong_node_says_nothing_until_it_is_right)
@@ -370,4 +370,64 @@ UNIT(test_digest_vote__leadership_goes_to_who_is_right)
     }
     assert_int_equal(bed.agreement.differing_index, STEP);
     assert_int_equal(digest_vote_consistent_voter(&(struct digest_vote){0}, 3), 0);
+}
+
+UNIT(test_digest_vote__a_recalled_verdict_needs_a_match_after_the_replay)
+{
+    for (enum digest_vote_verdict recalled = DIFFERS; recalled <= SPLIT; recalled++) {
+        struct bed bed;
+        bed_init(&bed, 3, true);
+        digest_vote_recall(&bed.agreement, recalled);
+        assert_int_equal(digest_vote_reports(&bed.agreement), recalled == SPLIT);
+        speak(&bed, STEP, "aaa");
+        assert_int_equal(judge(&bed), recalled);
+        assert_false(digest_vote_applied(&bed.agreement, STEP + 1));
+        digest_vote_replayed(&bed.agreement);
+        digest_vote_set_voters(&bed.agreement, SELF, (const uint64_t[]){SELF, 2, 4}, 3);
+        assert_int_equal(judge(&bed), recalled);
+        digest_vote_record(&bed.agreement, 'a');
+        hear(&bed, 2, STEP + 1, 'a');
+        hear(&bed, 4, STEP + 1, 'a');
+        assert_int_equal(judge(&bed), EQUAL);
+    }
+}
+
+UNIT(test_digest_vote__a_wrong_node_with_few_peers)
+{
+    static const struct {
+        const char *said;
+        enum digest_vote_verdict verdict;
+    } cases[] = {{"a", DIFFERS},   {"a-", DIFFERS},  {"ab", DIFFERS}, {"aa", EQUAL},
+                 {"aa-", DIFFERS}, {"abc", DIFFERS}, {"aaaa-", EQUAL}};
+    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct bed bed;
+        bed_init(&bed, (unsigned)strlen(cases[i].said), true);
+        digest_vote_recall(&bed.agreement, DIFFERS);
+        digest_vote_replayed(&bed.agreement);
+        speak(&bed, STEP, cases[i].said);
+        assert_int_equal(judge(&bed), cases[i].verdict);
+    }
+}
+
+UNIT(test_digest_vote__an_agreement_does_not_hide_a_later_difference)
+{
+    struct bed bed;
+    bed_init(&bed, 3, true);
+    speak(&bed, STEP, "aa-");
+    speak(&bed, 2 * STEP, "ab-");
+    assert_int_equal(judge(&bed), EQUAL);
+    bed.now_ns += DIGEST_VOTE_TIMEOUT_NS;
+    assert_int_equal(judge(&bed), SPLIT);
+}
+
+UNIT(test_digest_vote__former_peers_leave_room_for_voters)
+{
+    struct bed bed;
+    bed_init(&bed, 3, true);
+    for (uint64_t id = 100; id < 100 + 2 * DIGEST_VOTE_VOTERS_MAX; id++) {
+        hear(&bed, id, STEP, 'a');
+    }
+    digest_vote_set_voters(&bed.agreement, SELF, (const uint64_t[]){SELF, 2, 4}, 3);
+    speak(&bed, STEP, "ab-b");
+    assert_int_equal(judge(&bed), DIFFERS);
 }
