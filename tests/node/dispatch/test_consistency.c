@@ -297,3 +297,39 @@ UNIT_WITH(test_dispatch__a_split_ends_with_a_late_digest, bed_set_up, bed_tear_d
 {
     end_a_split(*state, false);
 }
+
+/* The leader is wrong, and the standby replaces one follower. The other follower lags: if
+ * `is_promotion_late`, it receives the new voter's digest before it learns of the promotion. */
+static void lag_behind_a_promotion(struct sim *sim, bool is_promotion_late)
+{
+    struct sim_node *wrong = bed_leader(sim);
+    struct sim_node *lagging = bed_follower(sim);
+    struct sim_node *leaving = third_voter(sim, wrong, lagging);
+    struct sim_node *standby = &sim->nodes[BED_SPARE];
+    (void)bed_ask(wrong, PROTO_METHOD_TAKE, "k", "alice");
+    run_differing(sim, 30000);
+    tamper(wrong);
+    while (fsm_index(replica_fsm(wrong->replica)) < DIGEST_VOTE_STEP - 8) {
+        run_differing(sim, 1);
+    }
+    sim->network.ways[wrong->idx][lagging->idx].refuses = is_promotion_late ? 1000 : 0;
+    reconfigure(wrong, RECONFIG_KIND_REMOVE, leaving->node_id);
+    assert_true(dispatch_digest_vote(standby->dispatch)->sent_index >= DIGEST_VOTE_STEP);
+    assert_int_equal(fsm_index(replica_fsm(lagging->replica)) < DIGEST_VOTE_STEP - 7,
+                     is_promotion_late);
+    sim->network.ways[wrong->idx][lagging->idx].refuses = 0;
+    run_differing(sim, 5000);
+    assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
+    assert_int_equal(dispatch_digest_vote(lagging->dispatch)->finding.index, DIGEST_VOTE_STEP);
+    assert_true(is_ready(lagging) && is_ready(standby));
+}
+
+UNIT_WITH(test_dispatch__a_digest_may_precede_its_promotion, bed_set_up, bed_tear_down)
+{
+    lag_behind_a_promotion(*state, true);
+}
+
+UNIT_WITH(test_dispatch__a_digest_may_follow_its_promotion, bed_set_up, bed_tear_down)
+{
+    lag_behind_a_promotion(*state, false);
+}

@@ -1,0 +1,245 @@
+"""What a node whose state differs does across restarts and changes of the voters: P10."""
+import os
+import subprocess
+import time
+
+import pytest
+
+from api import ApiError
+from harness import Cluster, check, wait_until
+from log_file import change_entries
+
+STEP = 256  # entries between two comparisons
+TTL_MS = 600_000
+SNAPSHOTS = ["--snapshot-entries", "400"]  # each node takes one after 200 to 400 entries
+
+
+def mark(node, name):
+    return os.path.join(node.data, "raft", name)
+
+
+def is_out(node):
+    status = node.status()
+    return bool(status) and status.get("digest_equal") is False
+
+
+def voters(cluster):
+    return [node for node in cluster.up() if node.status()["role"] == "voter"]
+
+
+def start_and_tamper(cluster, traps=None):
+    """Alice takes a key. Returns a follower, in whose log that entry then names another key."""
+    with cluster.leader().api() as api:
+        api.take("box-tampered", owner="alice", ttl_ms=TTL_MS)
+        wait_until(lambda: sum(member.get("lag_entries") == 0 for member in api.members())
+                   >= len(cluster.up()), "all have written it")
+    wrong = next(node for node in voters(cluster) if node is not cluster.leader())
+    wrong.kill()  # a stop would move its vote
+    changed = change_entries(os.path.join(wrong.data, "raft"), b"box-tampered", b"box-tempered")
+    check(changed == 1, f"{changed} entries were changed, not 1")
+    wrong.start(traps=traps)
+    cluster.wait_ready([wrong])
+    return wrong
+
+
+def append(node, count, until=lambda: False):
+    """Appends that many entries, unless the condition holds first."""
+    with node.api() as api:
+        for _ in range(count):
+            if until():
+                return
+            try:
+                api.take("filler", owner="filler", ttl_ms=TTL_MS)
+            except ApiError:
+                time.sleep(0.05)
+
+
+def quarantine(cluster, wrong):
+    append(cluster.leader(), 2 * STEP, until=lambda: is_out(wrong))
+    wait_until(lambda: wrong.status()["state"] == "quarantined", "the wrong node is found")
+
+
+def owner_at(node):
+    """Who has Alice's key according to that node, or the status with which it refuses."""
+    with node.api() as api:
+        try:
+            lease = api.owner_of("box-tampered", stale=True)
+        except ApiError as error:
+            return error.names.get("status")
+    return lease["owner"] if lease else "nobody"
+
+
+def restart(node):
+    if node.process:
+        check(node.stop() == 0, f"node {node.number} stops in order")
+    node.start()
+    wait_until(node.status, f"node {node.number} answers")
+
+
+def has_snapshot_after(node, index):
+    names = os.listdir(os.path.join(node.data, "raft"))
+    return any(name.startswith("snapshot-") and int(name.split("-")[2]) > index for name in names)
+
+
+def expect_served(node, what):
+    with node.api() as api:
+        def is_held():
+            try:
+                return api.claim("box-tampered", owner="bob", ttl_ms=TTL_MS)
+            except ApiError:
+                return None
+        outcome = wait_until(is_held, what, pause_s=0.1)
+    check(outcome["outcome"] == "HELD", f"Bob claims Alice's key: {outcome}")
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("is_healed", [False, True])
+def case_restart(is_healed):
+    """A quarantined node is restarted with a snapshot of its wrong state, or with a mended log."""
+    with Cluster(3, options=[] if is_healed else SNAPSHOTS) as cluster:
+        wrong = start_and_tamper(cluster)
+        quarantine(cluster, wrong)
+        found = wrong.status()["digest_compared_index"]
+        if is_healed:
+            check(wrong.stop() == 0, "it stops in order")
+            change_entries(os.path.join(wrong.data, "raft"), b"box-tempered", b"box-tampered")
+        else:
+            append(cluster.leader(), 3 * STEP, until=lambda: has_snapshot_after(wrong, found))
+            wait_until(lambda: has_snapshot_after(wrong, found), "a snapshot of the wrong state")
+        restart(wrong)
+        answer = owner_at(wrong)
+        check(answer == "QUARANTINED" or (is_healed and answer == "alice"), f"it reads {answer}")
+        append(cluster.leader(), STEP)
+        wait_until(lambda: wrong.status()["digest_compared_index"] > found, "it compares again")
+        if is_healed:
+            cluster.wait_ready([wrong])
+            wait_until(lambda: not os.path.exists(mark(wrong, "quarantined")), "the mark is gone")
+        check(owner_at(wrong) == ("alice" if is_healed else "QUARANTINED"), "after the comparison")
+
+
+@pytest.mark.timeout(180)
+def case_mark_before_snapshot():
+    """The disk is slow to create the mark. The node takes its next snapshot only after that."""
+    with Cluster(3, options=SNAPSHOTS) as cluster:
+        switch = os.path.join(cluster.folder, "switch")
+        open(switch, "x", encoding="ascii").close()
+        wrong = start_and_tamper(cluster, traps={"TRAP_FROM": "quarantined", "TRAP_SWITCH": switch,
+                                                 "TRAP_FAULT": "stall/make@1"})
+        quarantine(cluster, wrong)
+        found = wrong.status()["applied_index"]
+        append(cluster.leader(), 2 * STEP)
+        wait_until(lambda: wrong.status()["applied_index"] > found + 400, "a snapshot is due")
+        check(not os.path.exists(mark(wrong, "quarantined")), "the disk was not slow")
+        check(not has_snapshot_after(wrong, found), "a snapshot came before the mark")
+        os.remove(switch)
+        append(cluster.leader(), 2 * STEP, until=lambda: has_snapshot_after(wrong, found))
+        wait_until(lambda: has_snapshot_after(wrong, found), "the snapshot")
+        check(os.path.exists(mark(wrong, "quarantined")), "there is no mark")
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("is_lent", [True, False])
+def case_lent_vote(is_lent):
+    """One voter is quarantined. Another lends its vote to the standby, or keeps running."""
+    with Cluster(4) as cluster:
+        wait_until(lambda: sorted(node.status()["role"] for node in cluster.nodes)
+                   == ["standby", "voter", "voter", "voter"], "a standby")
+        wrong = start_and_tamper(cluster)
+        quarantine(cluster, wrong)
+        leader = cluster.leader()
+        if is_lent:
+            lender = next(node for node in voters(cluster) if node not in (leader, wrong))
+            check(lender.stop() == 0, "the lender stops in order")
+            wait_until(lambda: len(voters(cluster)) == 3, "the standby has the vote")
+        end_s = time.monotonic() + 3  # a split is declared after a second
+        while time.monotonic() < end_s:
+            check(not is_out(leader), f"the leader has stopped: {leader.status()['reason']}")
+            time.sleep(0.05)
+        expect_served(leader, "the sound majority serves")
+
+
+def wait_for_split(cluster, nodes):
+    append(cluster.leader(), 2 * STEP, until=lambda: any(is_out(node) for node in nodes))
+    wait_until(lambda: all(is_out(node) for node in nodes), "neither voter serves")
+
+
+@pytest.mark.timeout(180)
+def case_restart_in_a_split():
+    """Two voters differ, and the wrong one restarts. Only the third voter ends that."""
+    with Cluster(3) as cluster:
+        wrong = start_and_tamper(cluster)
+        sound = cluster.leader()
+        absent = next(node for node in cluster.nodes if node not in (sound, wrong))
+        absent.kill()
+        wait_for_split(cluster, [sound, wrong])
+        restart(wrong)
+        check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
+        absent.start()
+        expect_served(sound, "the third voter breaks the tie")
+        check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
+
+
+@pytest.mark.timeout(240)
+def case_split_with_a_voter_far_behind():
+    """The third voter needs a snapshot, which nobody sends. Then the steps of disasters.md."""
+    with Cluster(3, options=SNAPSHOTS) as cluster:
+        absent = cluster.followers()[0]
+        absent.kill()
+        append(cluster.leader(), 6 * STEP)
+        wrong = cluster.followers()[0]
+        index = wrong.status()["applied_index"]
+        append(cluster.leader(), 3 * STEP, until=lambda: has_snapshot_after(wrong, index))
+        wrong = start_and_tamper(cluster)
+        sound = next(node for node in cluster.up() if node is not wrong)
+        wait_for_split(cluster, [sound, wrong])
+        absent.start()
+        time.sleep(3)
+        check(not any(node.is_ready() for node in cluster.nodes), "a node serves")
+        check(absent.status()["applied_index"] < STEP, "the third voter needed no snapshot")
+
+        for node in (wrong, sound):
+            check(node.stop() == 0, f"node {node.number} stops in order")
+        os.remove(mark(sound, "disputed"))
+        sound.start()
+        cluster.wait_ready([sound, absent])
+        expect_served(absent, "the chosen state is served")
+        restart(wrong)
+        append(cluster.leader(), STEP)
+        wait_until(lambda: wrong.status()["digest_compared_index"], "the other voter compares")
+        check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("count", [1, 3])
+def case_all_marked(count):
+    """Voters that all have the mark send no digests. They serve once the operator removes it."""
+    with Cluster(count) as cluster:
+        with cluster.leader().api() as api:
+            api.take("box-tampered", owner="alice", ttl_ms=TTL_MS)
+        for node in cluster.nodes:
+            node.kill()
+            open(mark(node, "quarantined"), "x", encoding="ascii").close()
+        for node in cluster.nodes:
+            restart(node)
+        check({owner_at(node) for node in cluster.nodes} == {"QUARANTINED"}, "a node serves")
+        for node in cluster.nodes:
+            node.kill()
+            os.remove(mark(node, "quarantined"))
+        for node in cluster.nodes:
+            node.start()
+        cluster.wait_ready()
+        expect_served(cluster.leader(), "the cluster serves")
+
+
+@pytest.mark.timeout(180)
+def case_recovery_removes_the_mark():
+    with Cluster(3) as cluster:
+        wrong = start_and_tamper(cluster)
+        quarantine(cluster, wrong)
+        for node in (wrong, *[node for node in cluster.nodes if node is not wrong]):
+            check(node.stop() == 0, f"node {node.number} stops in order")
+        check(os.path.exists(mark(wrong, "quarantined")), "there is no mark")
+        done = subprocess.run([cluster.program("tenure"), "cluster", "recover", "--yes-i-know",
+                               "--data", wrong.data], capture_output=True, text=True, check=False)
+        check(done.returncode == 0, f"{done}")
+        cluster.restart(wrong)
