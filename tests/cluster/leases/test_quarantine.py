@@ -69,11 +69,13 @@ def owner_at(node):
     return lease["owner"] if lease else "nobody"
 
 
-def restart(node):
+def restart(node, index=0):
+    """Returns when the node has applied that index again, whether or not it serves."""
     if node.process:
         check(node.stop() == 0, f"node {node.number} stops in order")
     node.start()
-    wait_until(node.status, f"node {node.number} answers")
+    wait_until(lambda: (node.status() or {}).get("applied_index", -1) >= index,
+               f"node {node.number} has replayed its log")
 
 
 def has_snapshot_after(node, index):
@@ -106,7 +108,7 @@ def case_restart(is_healed):
         else:
             append(cluster.leader(), 3 * STEP, until=lambda: has_snapshot_after(wrong, found))
             wait_until(lambda: has_snapshot_after(wrong, found), "a snapshot of the wrong state")
-        restart(wrong)
+        restart(wrong, found)
         answer = owner_at(wrong)
         check(answer == "QUARANTINED" or (is_healed and answer == "alice"), f"it reads {answer}")
         append(cluster.leader(), STEP)
@@ -172,7 +174,7 @@ def case_restart_in_a_split():
         absent = next(node for node in cluster.nodes if node not in (sound, wrong))
         absent.kill()
         wait_for_split(cluster, [sound, wrong])
-        restart(wrong)
+        restart(wrong, wrong.status()["applied_index"])
         check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
         absent.start()
         expect_served(sound, "the third voter breaks the tie")

@@ -7,7 +7,7 @@
  *
  * - A wrong node that is out stays out, through restarts too, until its table is sound.
  * - The replica follows the verdict, and a node that was found wrong hands its leadership over.
- * - A sound voter that has agreed at an index is put out only by a later one.
+ * - A node that has matched a majority at an index is put out only by a later index.
  * - Nobody is out before a table is wrong, and no sound node is stored as wrong.
  * - Once nothing is under way and a sound majority runs, the sound nodes serve and the wrong one
  *   does not. That may take the quiet minute only after a start or a snapshot.
@@ -169,13 +169,12 @@ static void check_node(unsigned idx)
                    "a node that was found wrong hands over");
     search_require(!(node->was_out && node->is_ok && is_damaged(idx)), "a wrong node stays out");
     search_require(node->is_ok || node->agreed_index == 0 ||
-                       node->compared_index > node->agreed_index || !votes(idx) || node->is_wrong,
+                       node->compared_index > node->agreed_index,
                    "an agreement stands");
     search_reach(node->was_out && node->is_ok, "a healed node returns");
     search_reach(node->was_out && node->has_gap && node->is_wrong, "a wrong node has restarted");
     search_reach(idx != FAULTY && node->verdict == DIGEST_VOTE_VERDICT_SPLIT, "a split");
     search_reach(idx != FAULTY && differs, "a sound node is outvoted");
-    node->agreed_index = node->is_ok ? node->compared_index : node->agreed_index;
     node->was_out = !node->is_ok && (node->was_out || node->is_wrong);
     run.was_found = run.was_found || (differs && node->is_wrong);
 }

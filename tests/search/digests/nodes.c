@@ -111,6 +111,9 @@ static void leave(void)
     self->verdict = (uint8_t)live_vote()->finding.verdict;
     self->compared_index = (uint16_t)live_vote()->finding.index;
     self->is_ok = consistency_is_ok(live);
+    if (self->is_ok && live_vote()->finding.is_conclusive) {
+        self->agreed_index = self->compared_index;
+    }
     self->is_jammed = self->is_jammed && !has_dropped;
     has_dropped = false;
     self->memory = store_memory();

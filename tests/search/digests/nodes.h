@@ -23,7 +23,7 @@ struct node {
      * the wrong one. The lowest arrives first. */
     uint16_t inbox[NODE_COUNT];
     uint16_t compared_index; /* Of its verdict. */
-    uint16_t agreed_index;   /* For the rules: of its last verdict EQUAL. */
+    uint16_t agreed_index;   /* Of its last conclusive verdict EQUAL. */
     uint8_t applied;         /* A position. */
     uint8_t loaded;          /* The position that it had reached before its last start. */
     uint8_t snapshot;        /* The position of the last snapshot that it received. */
