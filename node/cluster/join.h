@@ -24,8 +24,9 @@ NODISCARD enum status join_check(struct join *join, bool is_new, char *out_why, 
 NODISCARD enum status join_check_member(const struct join *join, const struct replica_view *view,
                                         char *out_why, size_t why_len);
 
-/* Prepares the JOIN request, or begins to wait for the token's file. Call it after keyring_open().
- * On failure, writes the reason to `out_why`, and returns INVALID for a bad configuration or
+/* Prepares the JOIN request, or begins to wait for the token's file. A node without an identity
+ * keeps its stored key only if that is from an unfinished join. Call it after keyring_open(). On
+ * failure, writes the reason to `out_why`, and returns INVALID for a bad configuration or
  * INCOMPATIBLE for a token of another cluster. */
 NODISCARD enum status join_open(struct join *join, char *out_why, size_t why_len);
 

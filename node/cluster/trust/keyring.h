@@ -34,7 +34,8 @@ struct credentials *keyring_credentials(struct keyring *keyring);
 /* Returns the node id derived from this node's key. Generates the key if there is none. */
 uint64_t keyring_node_id(struct keyring *keyring);
 
-/* Discards all credentials including the node's key, for an ephemeral node that joins again. */
+/* Discards all credentials including the node's key, so that the node gets a new id. The node must
+ * be ephemeral, or have no identity. Writes no file. */
 void keyring_reset(struct keyring *keyring);
 
 /* Returns true if this node has missed a CA rotation: the leader no longer trusts the CA that
