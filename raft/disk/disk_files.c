@@ -433,8 +433,15 @@ static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
         return disk_failed(detail, "stat", "watermark");
     }
     if (info.st_size < (off_t)(2 * WATERMARK_SLOT_STEP)) {
-        /* The file is created before the log. If a log exists without it, nothing shows how far
-         * that log should reach. */
+        /* The file is created before the identity and the log. An identity without it and without
+         * a term may be that of a voter, which must not vote or bootstrap a second time. */
+        if (faccessat(disk->dir_fd, "identity", F_OK, 0) == 0 &&
+            faccessat(disk->dir_fd, "raft/metadata1", F_OK, 0) != 0 && errno == ENOENT) {
+            disk_say(detail, "watermark and raft/metadata1: missing, so this node may have lost "
+                             "its votes and its log; replace it, with an empty directory");
+            return STATUS_CORRUPT;
+        }
+        /* If a log exists without the file, nothing shows how far that log should reach. */
         struct disk_detail ignored;
         if (expect_no_log(disk, &ignored) == STATUS_CORRUPT) {
             enum status status = disk_mark_store(disk, DISK_MARK_INCOMPLETE, true, detail);

@@ -5,6 +5,7 @@
  *
  *   raft/owner-NODE-CLUSTER   travels with any copy of raft/, also with one on top of our files
  *   owner-NODE-GENERATION     says that raft/ has its file, so that a raft/ without one is foreign
+ *                             or was emptied
  *
  * Earlier releases ignore both. Their recovery writes a raft/ without an owner, under a new
  * generation, which is why the second name has the generation. */
@@ -51,10 +52,8 @@ enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_de
         return disk_failed(out_detail, "open", path);
     }
     enum status status = STATUS_OK;
-    bool has_files = false;
     bool has_own = false;
     for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
-        has_files = has_files || entry->d_name[0] != '.';
         if (strcmp(entry->d_name, own) == 0) {
             has_own = true;
         } else if (strncmp(entry->d_name, PREFIX, strlen(PREFIX)) == 0) {
@@ -69,8 +68,9 @@ enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_de
     }
     char outside[NAME_LEN];
     name_outside(&disk->owner, outside);
-    if (has_files && !has_own && faccessat(disk->dir_fd, outside, F_OK, 0) == 0) {
-        disk_say(out_detail, "raft/%s is missing, so another node wrote raft/; " ADVICE, own);
+    if (!has_own && faccessat(disk->dir_fd, outside, F_OK, 0) == 0) {
+        disk_say(out_detail, "raft/%s is missing: raft/ was emptied, or is another node's; " ADVICE,
+                 own);
         return STATUS_CORRUPT;
     }
     /* Only a slot with our tag proves ownership; no checksum covers the other slot's tag. */

@@ -128,13 +128,23 @@ static void found_and_end(const char *dir, uint64_t token_floor)
     disk_node_close(&node);
 }
 
+/* Leaves the directory as a crash just after the write of the identity does. */
 static void remove_log(const char *dir)
 {
     char path[512];
     (void)snprintf(path, sizeof path, "%s/raft", dir);
     assert_int_equal(nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
     (void)snprintf(path, sizeof path, "%s/watermark", dir);
-    (void)remove(path);
+    struct stat info;
+    assert_int_equal(stat(path, &info), 0);
+    assert_int_equal(truncate(path, 0), 0);
+    assert_int_equal(truncate(path, info.st_size), 0);
+    glob_t owners;
+    (void)snprintf(path, sizeof path, "%s/owner-*", dir);
+    if (glob(path, 0, NULL, &owners) == 0) {
+        assert_int_equal(unlink(owners.gl_pathv[0]), 0);
+        globfree(&owners);
+    }
 }
 
 /* As what was asked for says, not as this process is configured: for three voters. */
