@@ -91,7 +91,6 @@ static struct sim_node *victim(struct sim *sim);
 static bool begin(struct fault *fault);
 static bool begin_process(struct fault *fault);
 static bool begin_split(struct fault *fault);
-static bool may_lose_disk(const struct sim *sim);
 static void lose_leader(struct sim *sim);
 static bool begin_disk(struct fault *fault);
 static void begin_network(struct fault *fault, int by);
@@ -511,7 +510,7 @@ static bool begin_process(struct fault *fault)
         return true;
     }
     bool lose = fault->kind == FAULT_DISK_LOST;
-    if (lose && !may_lose_disk(sim)) {
+    if (lose && !sim_faults_may_lose_disk(sim)) {
         return false;
     }
     sim_kill(node);
@@ -536,16 +535,14 @@ static bool begin_split(struct fault *fault)
     }
     begin_network(fault, 1);
     const struct sim_node *removed = &sim->nodes[rng_below(&sim->rng, sim->config.nodes)];
-    if (removed->idx != fault->a && removed->node_id != 0 && may_lose_disk(sim) &&
+    if (removed->idx != fault->a && removed->node_id != 0 && sim_faults_may_lose_disk(sim) &&
         rng_chance(&sim->rng, 500)) {
         sim_members_remove(&sim->nodes[fault->a], removed->node_id);
     }
     return true;
 }
 
-/* Only a minority of disks may be lost (P11), whichever configuration comes to count: of each that
- * somebody has in its log. */
-static bool may_lose_disk(const struct sim *sim)
+bool sim_faults_may_lose_disk(const struct sim *sim)
 {
     bool may = sim->config.accidents == NULL;
     for (unsigned i = 0; i < sim->config.nodes && may; i++) {

@@ -27,6 +27,9 @@ void sim_faults_set_delays(struct sim *sim, unsigned syncing, uint64_t sync_ms, 
                            uint64_t round_trip_ms);
 /* True when things go wrong from the birth of the cluster on. */
 bool sim_faults_from_birth(const struct sim *sim);
+/* True if one more disk may be lost: all nodes run, and the lost disks would still be a minority
+ * (P11) of each configuration that a node has in its log. */
+bool sim_faults_may_lose_disk(const struct sim *sim);
 
 void sim_faults_begin(struct sim *sim);
 /* After `after_ns`, a fault of a drawn kind hits node `a`, or its way to node `b`. */

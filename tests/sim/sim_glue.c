@@ -286,12 +286,12 @@ void dns_destroy(struct dns *dns)
     free(dns);
 }
 
-/* Members are told addresses, so no node has a name of its own to resolve. Only in runs of
- * sim_stops.h does a node announce that it is listed. */
+/* Members are told addresses, so no node has a name of its own to resolve. A listed node
+ * announces that it is listed, except in runs of sim_formation.h. */
 void dns_start(struct dns *dns)
 {
     const struct sim_node *sim_node = dns->context->owner;
-    if (sim_node->sim->config.stops && dns->context->config.bootstrap_expect > 0) {
+    if (sim_node->sim->split_check == NULL && dns->context->config.bootstrap_expect > 0) {
         dns->callbacks.on_listed(dns->callbacks.ctx, true);
     }
 }

@@ -48,6 +48,9 @@ void sim_seams_free_timers(struct sim *sim);
 /* The disk is lost. */
 void sim_seams_wipe(struct sim_node *node);
 
+/* Deletes each file beside the log whose bit is set in `bits`. */
+void sim_seams_delete_some(struct sim_node *node, uint64_t bits);
+
 /* Its files become those of the other one. */
 void sim_seams_copy(struct sim_node *node, struct sim_node *from);
 
