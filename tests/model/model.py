@@ -58,6 +58,11 @@ class OwnerSet:
         self.version_at = 0  # number of departures then
         self.seen = {0: 0}  # reported version -> number of departures then; 0: the beginning
 
+    def lose_departures(self):
+        self.departures.append(None)
+        self.numbers.append(-1)
+        self.beyond = len(self.departures)
+
 
 class Origin:
     """Outcomes of one origin that are not confirmed."""
@@ -106,6 +111,7 @@ class Model:
         self.tombs = {}
         self.forgotten_until = self.forgotten_token = 0  # of what was removed
         self.forgotten_before = self.silent_before = 0  # by age: what is older than this
+        self.restarts = 0  # restores and recoveries
         self.marks = 0  # how many were set
         self.owners = {}
         self.origins = {}
@@ -179,6 +185,8 @@ class Model:
         found = self.owners.get((ns, owner))
         if found is None:
             found = self.owners[(ns, owner)] = OwnerSet()
+            if self.restarts > 0:
+                found.lose_departures()
         return found
 
     def depart(self, lease, reason):
@@ -725,6 +733,7 @@ class Model:
                 self.bury(lease, "restored", self.clock)
             else:
                 lease.expiry = self.clock + lease.ttl
+        self.restart_versions()
         return self.head("OK", "restore")
 
     def recover(self, cmd):
@@ -733,7 +742,15 @@ class Model:
         self.bury_all()
         for lease in self.leases.values():
             lease.expiry = self.clock + lease.ttl
+        self.restart_versions()
         return self.head("OK", "recover")
+
+    def restart_versions(self):
+        """The lost entries may have granted anything, so each owner's set counts one departure
+        that nobody can name."""
+        self.restarts += 1
+        for owned in self.owners.values():
+            owned.lose_departures()
 
     def loss(self, cmd):
         self.last_token = max(self.last_token, cmd["floor"])
