@@ -123,6 +123,11 @@ struct tombstone_view {
 bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns, struct slice key,
                          struct tombstone_view *out_view);
 
+/* Returns true if the owner's set of leases has had this version, and the leases that have left it
+ * since are remembered. */
+bool fsm_query_had_set_version(const struct fsm *fsm, struct slice ns, struct slice owner,
+                               uint64_t version);
+
 /* Returns the cluster time since which the key has had no owner (docs/protocol.md 1.3). The key
  * must have no live lease. */
 uint64_t fsm_query_unowned_since(const struct fsm *fsm, struct slice ns, struct slice key);

@@ -92,6 +92,23 @@ void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_re
     namespace_set_purged(&fsm->table, ns, fsm->clock_ms);
 }
 
+bool fsm_query_had_set_version(const struct fsm *fsm, struct slice ns_name, struct slice name,
+                               uint64_t version)
+{
+    const struct lease_namespace *ns = namespace_find(&fsm->table, ns_name);
+    const struct owner *owner = ns == NULL ? NULL : owner_find(ns, name);
+    if (owner == NULL) {
+        return version == fsm->owners.forgotten_version;
+    }
+    for (const struct list *link = owner->departures.prev; link != &owner->departures;
+         link = link->prev) {
+        if (CONTAINER_OF_CONST(link, struct departed, owner_link)->version == version) {
+            return true;
+        }
+    }
+    return version == owner->forgotten_version;
+}
+
 /* Renews all leases of the owner except its teardown markers. If they are a large part of the
  * namespace, rebuilds the expiry queue once, in linear time, instead of moving each lease. */
 static void extend_all(struct fsm *fsm, struct owner *owner, const struct op *op)

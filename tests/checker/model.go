@@ -251,6 +251,9 @@ func (s *state) guard(in *input) guarded {
 	case s.why == endNone:
 		return guardOpen
 	case s.why == endExpired && s.lastOwner == in.Owner && s.lastMode == "own":
+		if s.lastToken == 0 || s.lastToken > wanted {
+			return guardEither // the caller's newer lease may hide another owner's
+		}
 		return guardOpen
 	case s.lastToken == 0:
 		return guardEither

@@ -86,7 +86,7 @@ class StateMachine:
 
     def apply(self, command):
         self.index += 1
-        return self.ask(f"apply {self.index} {self.stamp} {command}")
+        return self.ask(f"propose {self.index} {self.stamp} {command}")
 
     def wait(self, wait_ms):
         self.stamp += wait_ms

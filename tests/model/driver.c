@@ -12,9 +12,11 @@
 #include "fsm/fsm.h"
 #include "fsm/snapshot/invariants.h"
 #include "fsm/snapshot/snapshot.h"
+#include "node/dispatch/reestablish_gate.h"
 
 #define COMMANDS_MAX     4096u
 #define SNAPSHOT_LEN_MAX ((size_t)1 << 30)
+#define GATE_CAP         64u
 
 struct driver {
     struct fsm *fsm;
@@ -24,6 +26,8 @@ struct driver {
     struct buf entry; /* its bytes */
     struct key_item items[KEYS_MAX + 1];
     struct permit permits[PERMITS_MAX + 1];
+    struct reestablish_gate gate;
+    struct gated_command gated; /* of the command that `propose` is applying */
     bool first; /* nothing has been printed on this line yet */
 };
 
@@ -387,6 +391,9 @@ static void on_result(void *ctx, uint32_t place, struct slice bytes)
     if (result_decode(driver->result_decoder, bytes, &result) != STATUS_OK) {
         fatal("result", "malformed");
     }
+    if (driver->gated.key_count > 0) {
+        reestablish_gate_answer(&driver->gate, &driver->gated, &result);
+    }
     if (!driver->first) {
         (void)putchar('|');
     }
@@ -420,8 +427,9 @@ static bool on_view(void *ctx, const struct lease_view *view)
 /* --- requests -------------------------------------------------------------------------------- */
 
 /* apply INDEX STAMP COMMAND|COMMAND... : results joined by '|'; or "INVALID field value rule" of
- * the first command that breaks a rule, and then nothing is applied. */
-static void serve_apply(struct driver *driver, char *rest)
+ * the first command that breaks a rule, and then nothing is applied. `propose` takes one command,
+ * and passes it through the leader's gate. */
+static void serve_apply(struct driver *driver, char *rest, bool is_gated)
 {
     uint64_t index = number(next_word(&rest, ' '));
     uint64_t stamp_ms = number(next_word(&rest, ' '));
@@ -434,6 +442,9 @@ static void serve_apply(struct driver *driver, char *rest)
         if (op_validate(&command.op, &violation) != STATUS_OK) {
             printf("INVALID %s\t%s\t%s", violation.field, violation.value, violation.rule);
             return;
+        }
+        if (is_gated) {
+            (void)reestablish_gate_check(&driver->gate, driver->fsm, &command.op, &driver->gated);
         }
         command_encode(&command, &driver->body);
         body.command_count++;
@@ -451,6 +462,8 @@ static void serve_apply(struct driver *driver, char *rest)
         fatal("apply", "its own entry was refused");
     }
     fsm_apply(driver->fsm, index, &entry, on_result, driver);
+    reestablish_gate_note_changes(&driver->gate, fsm_changes(driver->fsm));
+    gated_command_clear(&driver->gated);
 }
 
 /* owner NS KEY NOW: the lease, or "none". */
@@ -666,6 +679,8 @@ static void serve_reset(struct driver *driver)
 {
     fsm_destroy(driver->fsm);
     driver->fsm = fsm_create();
+    reestablish_gate_deinit(&driver->gate);
+    reestablish_gate_init(&driver->gate, GATE_CAP);
     printf("ok");
 }
 
@@ -676,8 +691,8 @@ static void serve(struct driver *driver, char *line)
     driver->first = true;
     if (word == NULL) {
         fatal("empty line", "");
-    } else if (strcmp(word, "apply") == 0) {
-        serve_apply(driver, rest);
+    } else if (strcmp(word, "apply") == 0 || strcmp(word, "propose") == 0) {
+        serve_apply(driver, rest, strcmp(word, "propose") == 0);
     } else if (strcmp(word, "owner") == 0) {
         serve_owner(driver, rest);
     } else if (strcmp(word, "list") == 0 || strcmp(word, "count") == 0) {
@@ -720,6 +735,7 @@ int main(void)
     struct driver *driver = calloc(1, sizeof *driver);
     CHECK(driver != NULL);
     driver->fsm = fsm_create();
+    reestablish_gate_init(&driver->gate, GATE_CAP);
     driver->command_decoder = command_decoder_create();
     driver->result_decoder = result_decoder_create();
     buf_init(&driver->body, ENTRY_LEN_MAX);
@@ -735,6 +751,7 @@ int main(void)
         (void)fflush(stdout);
     }
     free(line);
+    reestablish_gate_deinit(&driver->gate);
     buf_deinit(&driver->body);
     buf_deinit(&driver->entry);
     result_decoder_destroy(driver->result_decoder);

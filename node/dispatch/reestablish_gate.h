@@ -1,0 +1,88 @@
+/* Keeps a guarded re-establishment (`renew` with `reestablish` and `if_token`) from passing over a
+ * history that the caller's own newer lease hides (docs/protocol.md 1.3, "Guard").
+ *
+ * The state machine remembers only the last end of a key. Suppose that Alice holds token 5, Bob
+ * tears the key down, and Alice's next `take` is settled. The tombstone is then Alice's own, and
+ * the state machine would re-establish her lease. Replicas of all releases must decide alike, so
+ * the leader decides instead: it proposes such a command as a *plain* renewal, which creates no
+ * lease. It does so if, for any key,
+ *
+ *   - the lease is *superseded*: the table has a newer lease or tombstone of the same owner; or
+ *   - a command that may grant the key to that owner has been proposed and not yet applied.
+ *
+ * Nothing else can give the key such a tombstone before the renewal is applied, since a leader
+ * serves only once it has applied the entries of earlier terms. A plain renewal answers LAPSED for
+ * every absent key. Where the lease was not superseded, the gate changes that to UNAVAILABLE.
+ *
+ * A newer lease hides nothing if it *continues* the older one: it was granted to the holder of that
+ * lease, or re-established under its guard. The gate remembers some of those. Forgetting one
+ * causes a LAPSED, and never a re-establishment. */
+#ifndef NODE_DISPATCH_REESTABLISH_GATE_H_
+#define NODE_DISPATCH_REESTABLISH_GATE_H_
+
+#include "fsm/fsm.h"
+
+/* Grants are numbered from 1 as they are proposed, and kept in a ring that is also a hash table. */
+struct grant_slot {
+    uint64_t hash;     /* of the namespace, owner and key of the grant whose number leads here */
+    uint64_t previous; /* the number of the grant before it in the same bucket, or 0 */
+    uint64_t latest;   /* the number of the last grant in the bucket with this index, or 0 */
+};
+
+/* The lease with `token` continues each lease of its key and owner from the token `since` on. */
+struct continuation {
+    uint64_t token;
+    uint64_t since;
+};
+
+struct reestablish_gate {
+    struct grant_slot *grants; /* owned; grows with the keys of the proposals under way */
+    size_t grant_cap;
+    uint64_t proposed; /* the number of the last grant */
+    uint64_t applied;  /* the grants up to this number have been applied, or never will be */
+    struct continuation *continuations; /* owned; indexed by the token */
+    size_t continuation_cap;
+};
+
+struct gated_key {
+    uint64_t if_token; /* 0 if the key has no guard */
+    bool is_superseded;
+};
+
+/* What the gate keeps about one proposal. It starts as all zeros, and owns its arrays. */
+struct gated_command {
+    uint64_t proposed;      /* the gate's `proposed`, with this command's grants */
+    uint64_t checked_index; /* the table's index at the check */
+    uint32_t key_count;     /* 0 unless the command is a guarded re-establishment */
+    struct gated_key *keys;
+    struct key_item *plain_keys; /* NULL unless the command was made plain */
+    struct outcome *outcomes;
+};
+
+/* The gate remembers up to `cap` continuations, and starts with room for as many grants. */
+void reestablish_gate_init(struct reestablish_gate *gate, size_t cap);
+void reestablish_gate_deinit(struct reestablish_gate *gate);
+
+/* Checks an operation that the leader is about to propose. Returns true if it has made *op a plain
+ * renewal, whose keys `gated` owns. */
+bool reestablish_gate_check(const struct reestablish_gate *gate, const struct fsm *fsm,
+                            struct op *op, struct gated_command *gated);
+
+/* Call it for every operation that the replica has accepted, in the order of the log. */
+void reestablish_gate_proposed(struct reestablish_gate *gate, const struct op *op,
+                               struct gated_command *gated);
+
+/* Call it for every proposal that has been applied. */
+void reestablish_gate_applied(struct reestablish_gate *gate, const struct gated_command *gated);
+
+/* Reads and corrects the result of a proposal with a `key_count`. `gated` then owns the
+ * outcomes. */
+void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command *gated,
+                             struct result *result);
+
+/* Call it with the changes of each applied entry, on a follower too. */
+void reestablish_gate_note_changes(struct reestablish_gate *gate, const struct changes *changes);
+
+void gated_command_clear(struct gated_command *gated);
+
+#endif
