@@ -208,7 +208,7 @@ class RenewAll:
         count: how many leases in state ``own`` were renewed.
         set_version: pass it the next time; it changes whenever a lease leaves the set.
         departures: what left since the version that was passed.
-        list_again: what left is no longer remembered: compare with ``list``.
+        list_again: what left is no longer remembered, or state was lost: compare with ``list``.
         deadline_ns: of every lease that was renewed, as in ``Outcome``.
     """
 

@@ -305,6 +305,31 @@ def test_a_version_from_a_table_that_was_lost_means_list_again() -> None:
     assert renewed(table, 1 << 60).list_again
 
 
+def test_the_first_version_of_an_earlier_table_means_list_again() -> None:
+    version = renewed(LeaseTable(token_floor=100)).set_version
+    assert renewed(LeaseTable(token_floor=200), version).list_again
+
+
+def test_ones_own_settled_lease_hides_no_teardown() -> None:
+    table = LeaseTable()
+    token = token_of(ask(table, Verb.TAKE))
+    for verb in Verb.TAKE, Verb.DESTROY, Verb.RELEASE:
+        ask(table, verb, owner=THEIRS)
+    assert table.settle(grant_of(ask(table, Verb.TAKE)))
+    items = [KeyItem(b"k", token), KeyItem(b"other", token)]
+    decisions = table.decide(Ask(Verb.REESTABLISH, NS, OURS, TTL_MS), items)
+    assert [one.kind for one in decisions] == [Kind.LAPSED, Kind.UNAVAILABLE]
+    assert ask(table, Verb.REESTABLISH, b"other", if_token=token).kind is Kind.REESTABLISHED
+
+
+def test_ones_own_unanswered_reestablishment_forbids_no_other() -> None:
+    table = LeaseTable()
+    token = token_of(ask(table, Verb.TAKE))
+    for _ in range(2):
+        table.advance(table.clock_ms + TTL_MS + 1)
+        assert ask(table, Verb.REESTABLISH, if_token=token).kind is Kind.REESTABLISHED
+
+
 def test_an_owner_without_leases_is_forgotten_after_the_retention() -> None:
     table = LeaseTable()
     ask(table, Verb.TAKE)

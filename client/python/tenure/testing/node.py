@@ -240,7 +240,7 @@ class MemoryNode:
     # --- time -----------------------------------------------------------------------------------
 
     def _birth(self, token_before: int) -> None:
-        token_floor = max(token_before, time.time_ns() // 1_000_000 * 1024)
+        token_floor = max(token_before + 1, time.time_ns() // 1_000_000 * 1024)
         self._table = LeaseTable(limits=self._limits, token_floor=token_floor)
         self._cluster_id = secrets.token_hex(16)
         self._clock_runs_from(self._clock.now_ms())

@@ -196,6 +196,7 @@ class _Tombstone:
     token: int
     reason: Reason
     ended_ms: int
+    first_token: int = 0  # see LeaseTable._first_tokens
 
 
 @dataclass
@@ -292,7 +293,10 @@ class LeaseTable:
         self._ages: list[tuple[int, bytes, bytes]] = []  # likewise
         self._forgotten_until_ms = 0
         self._forgotten_token = 0
-        self._owners_forgotten_version = 0
+        # Of each lease, the oldest token that it continues by regrants or under a guard.
+        self._first_tokens: dict[tuple[bytes, bytes], int] = {}
+        self._first_version = token_floor  # an earlier table's set versions are smaller
+        self._owners_forgotten_version = token_floor
 
     # --- time -----------------------------------------------------------------------------------
 
@@ -339,9 +343,16 @@ class LeaseTable:
         if ask.verb is Verb.ACQUIRE:
             return [self._acquire(ask, items[0])]
         done: dict[bytes, Decision] = {}
+        distinct = {item.key: item for item in reversed(items)}
+        superseded = {key for key, item in distinct.items() if self._is_superseded(ask, item)}
+        if superseded:  # a node then re-establishes none of the keys
+            ask = replace(ask, verb=Verb.RENEW, permits=())
         for item in items:
             if item.key not in done:
-                done[item.key] = self._decide_key(ask, item)
+                decision = self._decide_key(ask, item)
+                if superseded and decision.kind is Kind.LAPSED and item.key not in superseded:
+                    decision = Decision(Kind.UNAVAILABLE)
+                done[item.key] = decision
         return [done[item.key] for item in items]
 
     def renew_all(
@@ -349,6 +360,8 @@ class LeaseTable:
     ) -> SetRenewed:
         """Renews what the owner has in state ``own``; ``set_version``: the one it saw last."""
         self.index += 1
+        if set_version == 0:
+            set_version = self._first_version
         owned = self._owners.get((namespace, owner))
         if owned is None:
             version = self._owners_forgotten_version
@@ -506,6 +519,18 @@ class LeaseTable:
             return True
         return tombstone.state is State.DEL and tombstone.token > if_token
 
+    def _is_superseded(self, ask: Ask, item: KeyItem) -> bool:
+        """Whether a newer lease of the caller may hide who had the key after the guarded one."""
+        if ask.verb is not Verb.REESTABLISH or item.if_token is None:
+            return False
+        name = (ask.namespace, item.key)
+        last: HeldLease | _Tombstone | None = self._find(*name) or self._tombstones.get(name)
+        if last is None or last.owner != ask.owner or last.state is not State.OWN:
+            return False
+        if isinstance(last, _Tombstone):
+            return last.reason is not Reason.RELEASED and last.first_token > item.if_token
+        return self._first_tokens[name] > item.if_token
+
     def _grace(self, ask: Ask, key: bytes) -> Decision | None:
         if ask.grace_ms is None:
             return None
@@ -598,6 +623,9 @@ class LeaseTable:
             lease = self._begin(ask, item)
         else:
             self._regrant(ask, item, lease)
+        if not held_before:
+            first_token = min(lease.token, item.if_token or lease.token)
+            self._first_tokens[(lease.namespace, lease.key)] = first_token
         if ask.permits:
             self._grant_permits(lease, ask.permits)
         decision = Decision(
@@ -692,7 +720,8 @@ class LeaseTable:
         if not space.leases:
             del self._spaces[lease.namespace]
         self.lease_count -= 1
-        end = _Tombstone(lease.owner, lease.state, lease.token, reason, ended_ms)
+        first_token = self._first_tokens.pop((lease.namespace, lease.key))
+        end = _Tombstone(lease.owner, lease.state, lease.token, reason, ended_ms, first_token)
         self._remember((lease.namespace, lease.key), end)
 
     def _remember(self, name: tuple[bytes, bytes], tombstone: _Tombstone) -> None:
