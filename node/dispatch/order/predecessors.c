@@ -30,14 +30,13 @@ struct predecessors {
     struct list forwards; /* of struct pending_forward, oldest first */
     uint64_t forward_count;
 
-    uint64_t first_round;
+    uint64_t first_round; /* counts as ended, and gives probes a ticket until another begins */
     uint64_t wanted_round;
     uint64_t begun_round;
     uint64_t ended_round;
     uint64_t begun_ns;
-    uint64_t due_ns;          /* when silent peers are asked again */
-    uint64_t slow_until_ns;   /* see SLOW_PEER_NS */
-    uint64_t recent_until_ns; /* a handshake that ends before this may be older than a round */
+    uint64_t due_ns;        /* when silent peers are asked again */
+    uint64_t slow_until_ns; /* see SLOW_PEER_NS */
 };
 
 static bool follow_term(struct predecessors *predecessors);
@@ -61,9 +60,9 @@ struct predecessors *predecessors_create(struct replica *replica, struct outbox 
         .outbox = outbox,
         .view = view,
         .first_round = random + 1,
-        .wanted_round = random,
-        .begun_round = random,
-        .ended_round = random,
+        .wanted_round = random + 1,
+        .begun_round = random + 1,
+        .ended_round = random + 1,
     };
     list_init(&predecessors->peers);
     list_init(&predecessors->forwards);
@@ -87,11 +86,10 @@ void predecessors_peer_up(struct predecessors *predecessors, uint64_t peer_id, b
     struct peer *peer = find_or_add_peer(predecessors, peer_id);
     peer->awaited_round = predecessors->wanted_round; /* a newcomer may be on its second link */
     peer->awaited_forward = predecessors->forward_count;
-    if (view_now_ns(predecessors->view) < predecessors->recent_until_ns) {
-        peer->answered_round = 0;
-        peer->silent_since_ns = view_now_ns(predecessors->view);
-        send_probe(predecessors, peer);
-    }
+    /* The peer may have died during the handshake, and a round that ran meanwhile has missed it. */
+    peer->answered_round = 0;
+    peer->silent_since_ns = view_now_ns(predecessors->view);
+    send_probe(predecessors, peer);
 }
 
 void predecessors_peer_down(struct predecessors *predecessors, uint64_t peer_id)
@@ -187,7 +185,6 @@ static bool follow_term(struct predecessors *predecessors)
     if (term != predecessors->term) {
         predecessors->term = term;
         predecessors->wanted_round = predecessors->ended_round = predecessors->begun_round;
-        predecessors->recent_until_ns = 0;
         forget_peers(predecessors);
     }
     return replica->leader;
@@ -215,8 +212,6 @@ static void end_round(struct predecessors *predecessors)
 {
     CHECK(predecessors->begun_round == predecessors->ended_round + 1);
     predecessors->ended_round = predecessors->begun_round;
-    predecessors->recent_until_ns =
-        view_now_ns(predecessors->view) + timeout_ns(predecessors, TIMEOUT_DEAD);
     const struct list *peers = &predecessors->peers;
     for (struct list *link = peers->next; link != peers; link = link->next) {
         struct peer *peer = CONTAINER_OF(link, struct peer, link);
@@ -238,7 +233,6 @@ static void begin_round(struct predecessors *predecessors)
         }
     }
     predecessors->begun_round++;
-    predecessors->recent_until_ns = UINT64_MAX;
 }
 
 static void send_probe(struct predecessors *predecessors, const struct peer *peer)

@@ -10,6 +10,9 @@
  * then on it refuses the forwards of a silent peer, until that one answers. After an answer that
  * took longer, the leader waits for TIMEOUT_DEAD instead, so that a distant peer stays served.
  *
+ * A round misses a peer that is still in its handshake, and a dead process may have sent forwards
+ * behind that. So the peer of each new link counts as silent until it has answered a probe.
+ *
  * A read does not wait for uncommitted entries. So the leader also refuses the reads on a new link
  * until the forwards that it has accepted before are complete.
  *
@@ -39,7 +42,7 @@ void predecessors_peer_down(struct predecessors *predecessors, uint64_t peer_id)
 
 void predecessors_note_forward(struct predecessors *predecessors, struct pending_forward *forward);
 
-/* Return true if the leader must refuse the peer's writes of leases, or its reads, for now. */
+/* Return true if the leader must refuse the peer's writes and settles, or its reads, for now. */
 bool predecessors_block_write(const struct predecessors *predecessors, uint64_t peer_id);
 bool predecessors_block_read(const struct predecessors *predecessors, uint64_t peer_id);
 
