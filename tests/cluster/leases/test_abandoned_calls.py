@@ -380,6 +380,39 @@ def case_abandoned_by_a_sidecar(address, verb):
             check(believes and is_long(api.owner_of("k")), "the late release has ended the lease")
 
 
+@pytest.mark.parametrize("settle", ["held_up", "in_time"])
+def case_settle_of_a_replaced_sidecar(settle):
+    """A claim is granted, but given up. Its sidecar sends a settle to take the grant back, and
+    dies. What the caller then reads at the next sidecar stays true."""
+    with Cluster(1, with_proxies=True) as cluster:
+        leader = cluster.leader()
+        token = invite(cluster, leader)
+        old, new = Sidecar(cluster, token), Sidecar(cluster, token)
+        old.join()
+        old.serve("first")
+        with leader.api() as at_leader, old.api() as at_old:
+            with old.api() as given_up, paused(leader):
+                given_up.send("claim", **NEXT["claim"], **PATIENT)
+                given_up.status()
+                given_up.status()  # a later turn, so the forward has left
+                old.pause()
+            wait_until(lambda: at_leader.owner_of("k"), "the claim is granted")
+            set_cut(cluster, old, settle == "held_up")
+            old.resume()
+            at_old.status()
+            at_old.status()  # and so has the settle
+            if settle == "in_time":
+                wait_until(lambda: not at_leader.owner_of("k"), "the grant is taken back")
+            old.pause()
+        new.join()
+        with new.api() as api:
+            believes = says_held("owner", api.retry(lambda: api.result("owner", key="k")))
+            check(believes == (settle == "held_up"), "the read shows whether the settle has come")
+            set_cut(cluster, old, False)
+            time.sleep(0.3)
+            check(is_long(api.owner_of("k")) == believes, "the late settle has ended the lease")
+
+
 def case_sidecar_that_missed_a_newcomer():
     """A silent sidecar does not keep a new one from serving, and is served when it is back."""
     with Cluster(3) as cluster:
