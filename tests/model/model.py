@@ -733,6 +733,7 @@ class Model:
                 self.bury(lease, "restored", self.clock)
             else:
                 lease.expiry = self.clock + lease.ttl
+                lease.written = (self.index, self.place)
         self.restart_versions()
         return self.head("OK", "restore")
 
@@ -742,6 +743,7 @@ class Model:
         self.bury_all()
         for lease in self.leases.values():
             lease.expiry = self.clock + lease.ttl
+            lease.written = (self.index, self.place)
         self.restart_versions()
         return self.head("OK", "recover")
 

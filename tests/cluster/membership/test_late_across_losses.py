@@ -107,6 +107,28 @@ def case_late_release_after_recovery(recoveries):
         cluster.digests()
 
 
+def case_late_release_after_a_lost_renewal():
+    """Alice gives a release up and renews. The survivor knows her lease, but not that renewal."""
+    with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        leader, survivor = cluster.leader(), cluster.followers()[0]
+        token_file = cluster.token_file()
+        http = connect(stack, leader, token_file)
+        index = claim(http)
+        cluster.digests()
+        survivor.kill()
+        wait_until(lambda: http.post("renew", **LOCK, ttl_ms=TTL_MS).status == 200, "her renewal")
+        for node in cluster.up():
+            node.kill()
+        recover(cluster, survivor)
+        check(is_held(survivor), "the survivor lacks her lease")
+        http = connect(stack, survivor, token_file)
+        error = http.post("release", **LOCK, index=index).json.get("error", {})
+        check(error.get("status") == "OVERTAKEN" and is_held(survivor), f"the late one: {error}")
+        control = http.post("release", **LOCK, index=error["index"])
+        check(control.status == 200, f"the control is refused: {control.json}, after {error}")
+        check(not is_held(survivor), "the control has ended nothing")
+
+
 @pytest.mark.parametrize("restores", [1, 2])
 def case_late_release_after_restore(restores):
     """The second time the same snapshot is restored, and the index is of the first new log."""

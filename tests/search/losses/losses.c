@@ -12,8 +12,8 @@
  *   - 1.3, "Grace": nobody adopts a key within the grace period after a loss.
  *   - A recovery keeps each lease, and a restore only teardown markers, with token and a full TTL.
  *
- * Two limits of P13, which docs/backup.md states, each have a row that finds them. The table alone
- * cannot refuse a channel of the lost log, so a sidecar drops those writes itself (node.c).
+ * The table alone cannot refuse a channel of the lost log, so a sidecar drops those writes itself
+ * (node.c). One row finds that limit.
  *
  * Assumed: the wall clock gives a token floor above all earlier tokens, and a second passes between
  * two losses. A late release arrives within DELAY_ENTRIES_MAX entries.
@@ -36,7 +36,6 @@
 #define KEY_COUNT         2u
 
 #define RULE_LATE         "a late release ends no later lease"
-#define RULE_LATE_LOST    "a late release ends no lease whose later write was lost"
 #define RULE_LATE_CHANNEL "a channel that was opened in the lost log stays closed"
 
 enum step {
@@ -118,8 +117,6 @@ struct callers {
         uint64_t index;
         uint64_t channel_ms;
         uint64_t is_overtaken;    /* Alice has been answered a later write of k */
-        uint64_t is_write_lost;   /* each such write was lost */
-        uint64_t is_write_saved;  /* one of them is in the saved state */
         uint64_t is_channel_lost; /* its channel is not older than a state that was brought back */
         uint64_t loss_count;      /* when it was given up */
     } late;
@@ -191,7 +188,6 @@ static void call_one_key(struct table *table, enum step step)
     callers->last_index = result->position.index;
     if (callers->late.step != 0 && call->key_idx == 0 && outcome->token != 0) {
         callers->late.is_overtaken = true;
-        callers->late.is_write_lost = false;
     }
 }
 
@@ -262,9 +258,7 @@ static void deliver_release(struct table *table)
     (void)table_run(table, &op);
     bool has_ended = token != token_of_alice(table, 0);
 
-    const char *limit = op.ordered && late->is_write_lost ? RULE_LATE_LOST
-                        : late->is_channel_lost           ? RULE_LATE_CHANNEL
-                                                          : NULL;
+    const char *limit = late->is_channel_lost ? RULE_LATE_CHANNEL : NULL;
     bool is_limit_checked =
         limit != NULL && bounds->limit != NULL && strcmp(limit, bounds->limit) == 0;
     if (late->is_overtaken && token != 0 && (limit == NULL || is_limit_checked)) {
@@ -318,7 +312,6 @@ static void lose_state(struct table *table, bool is_restore)
     callers->loss_ms = fsm_clock_ms(table->fsm);
 
     struct late_release *late = &callers->late;
-    late->is_write_lost = late->is_overtaken && !late->is_write_saved;
     if (late->step == STEP_GIVE_UP_CHANNEL && late->channel_ms >= saved_ms) {
         late->is_channel_lost = true;
     }
@@ -359,7 +352,6 @@ static void play(struct table *table, enum step step)
         deliver_release(table);
     } else if (step == STEP_SAVE) {
         world.saved = world.present;
-        callers->late.is_write_saved = callers->late.is_overtaken && !callers->late.is_write_lost;
     } else {
         lose_state(table, step == STEP_RESTORE);
     }
@@ -460,11 +452,6 @@ int main(int argc, char **argv)
          BOUNDS(INDEXES, {1, 2, 3}, 2, NULL),
          {"refused after two losses", "release served"},
          NULL},
-        {"limit-lost-write",
-         SEARCH_TIER_CI,
-         BOUNDS(INDEXES, {1, 2, 0}, 1, RULE_LATE_LOST),
-         {NULL},
-         RULE_LATE_LOST},
         {"limit-lost-channel",
          SEARCH_TIER_CI,
          BOUNDS(CHANNELS, {0, 2, 2}, 1, RULE_LATE_CHANNEL),
