@@ -343,7 +343,9 @@ void sim_ports_after_turn(struct sim_node *node)
             list_remove(link);
             free(connection);
         } else if (connection->write.port == SIM_PORT_REDIS && !connection->has_hung_up &&
-                   request != NULL && request->overtaken_count >= UNCHECKED_REFUSAL) {
+                   request != NULL &&
+                   request->overtaken_count >=
+                       connection->call.dispatch.redis.earlier_refusals + UNCHECKED_REFUSAL) {
             connection->write.on_unchecked(connection->write.ctx);
         }
     }
