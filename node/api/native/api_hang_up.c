@@ -3,12 +3,26 @@
  * A caller hangs up before it asks again on another connection. So a search for hang-ups after
  * reading a request finds every connection that its caller has given up, whatever the order in
  * which the sockets were read. The calls of those connections get the rest of this loop turn, in
- * which the dispatcher starts them first. That serves a program that sends a release and exits. */
+ * which the dispatcher starts them first. That serves a program that sends a release and exits.
+ *
+ * The client of an embedded node may have both direct connections and sockets. Then a request on
+ * either kind starts a search of both. */
 #include "fsm/base/check.h"
 #include "node/api/native/api_internal.h"
 
 static bool report_hang_up(struct api_conn *conn);
 static void end_conn(struct api_conn *conn);
+
+void api_direct_on_search(struct api *api, void (*cb)(void *ctx), void *ctx)
+{
+    api->find_direct_hang_ups = cb;
+    api->direct_ctx = ctx;
+}
+
+void api_direct_expect_sockets(struct api *api)
+{
+    api->has_socket_input = true;
+}
 
 void api_find_hang_ups(struct api *api)
 {
@@ -16,6 +30,9 @@ void api_find_hang_ups(struct api *api)
     api->turn_messages = 0;
     if (api->has_socket_input) {
         port_find_hang_ups(api->port);
+        if (api->find_direct_hang_ups != NULL) {
+            api->find_direct_hang_ups(api->direct_ctx);
+        }
     }
     if (api->has_network_input) {
         port_find_hang_ups(api->network);

@@ -84,6 +84,10 @@ struct inproc {
      * wake it. */
     bool awake;
 
+    /* True once a client has got a socket in place of a direct connection. A call that it has given
+     * up may then wait in the socket's backlog. Looking there costs a system call. */
+    bool has_overflowed;
+
     /* OK while the node serves in-process clients. After inproc_end(), the error with which their
      * attempts to connect fail. */
     enum status end;
@@ -150,6 +154,8 @@ static void wake(struct direct_conn *conn, int reply_fd);
 static void on_bell(uv_async_t *bell);
 static void on_turn_end(void *ctx, uint64_t now_ns);
 static bool look_at(struct inproc *direct, struct list *conns);
+static void on_search(void *ctx);
+static bool close_left(struct inproc *direct);
 static void serve(struct direct_conn *conn);
 static bool on_reply(void *ctx, struct slice reply);
 static void on_end(void *ctx);
@@ -181,6 +187,7 @@ struct inproc *inproc_create(struct loop *loop, struct api *api)
     CHECK(uv_async_init(loop_uv(loop), &direct->bell, on_bell) == 0);
     direct->bell.data = direct;
     loop_add_turn_end(loop, on_turn_end, direct);
+    api_direct_on_search(api, on_search, direct);
     return direct;
 }
 
@@ -238,6 +245,7 @@ static enum status direct_connect(void *ctx, const char *path, int *out_conn)
     if (end == STATUS_OK && number < INPROC_CONNS_MAX) {
         direct->conns[number] = conn_create(direct);
     }
+    direct->has_overflowed = direct->has_overflowed || number == INPROC_CONNS_MAX;
     (void)pthread_mutex_unlock(&direct->mutex);
     if (end != STATUS_OK) {
         return end;
@@ -486,12 +494,29 @@ static bool look_at(struct inproc *direct, struct list *conns)
     }
     /* A caller closes before it asks again. So closing last, and under the same lock, gives up
      * every call that one of these requests follows, before any of them is dispatched. */
-    while ((link = list_pop(&direct->left)) != NULL) {
-        serve(CONTAINER_OF(link, struct direct_conn, link));
-        any = true;
-    }
+    any = close_left(direct) || any;
     direct->awake = any;
     (void)pthread_mutex_unlock(&direct->mutex);
+    return any;
+}
+
+/* Gives up the calls that a request at the socket may follow, before that one is dispatched. */
+static void on_search(void *ctx)
+{
+    struct inproc *direct = ctx;
+    (void)pthread_mutex_lock(&direct->mutex);
+    (void)close_left(direct);
+    (void)pthread_mutex_unlock(&direct->mutex);
+}
+
+/* Frees the connections that their clients have closed, and gives their calls up. Returns true if
+ * there was one. The caller holds the mutex. */
+static bool close_left(struct inproc *direct)
+{
+    bool any = !list_empty(&direct->left);
+    for (struct list *link; (link = list_pop(&direct->left)) != NULL;) {
+        serve(CONTAINER_OF(link, struct direct_conn, link));
+    }
     return any;
 }
 
@@ -535,7 +560,11 @@ static void serve(struct direct_conn *conn)
     }
     swap(&conn->out, &direct->taken);
     conn->bound = true;
+    bool has_overflowed = direct->has_overflowed;
     (void)pthread_mutex_unlock(&direct->mutex);
+    if (has_overflowed) {
+        api_direct_expect_sockets(direct->api);
+    }
     if (conn->api == NULL) {
         conn->api = api_direct_open(
             direct->api, &(struct api_direct){.ctx = conn, .on_reply = on_reply, .on_end = on_end});
