@@ -3,14 +3,19 @@
  *
  * A, B and C are voters, and S is a standby. C's table goes wrong at one command. The steps commit
  * and apply commands and changes of the voters, deliver digests, fire timers, fill a send queue,
- * install a snapshot, and stop and start nodes. check_node() and check_rest() have the rules:
+ * install a snapshot, and stop and start nodes. The check functions below have the rules:
  *
  * - A wrong node that is out stays out, through restarts too, until its table is sound.
  * - The replica follows the verdict, and a node that was found wrong hands its leadership over.
  * - A node that has matched a majority at an index is put out only by a later index.
- * - Nobody is out before a table is wrong, and no sound node is stored as wrong.
+ * - Nobody is out before a table is wrong, and only a voter's digest puts a sound node out.
+ * - No sound node is stored as wrong, and that includes C once a snapshot has replaced its table.
+ * - Once nothing is under way, a wrong node does not serve beside a sound voter.
  * - Once nothing is under way and a sound majority runs, the sound nodes serve and the wrong one
- *   does not. That may take the quiet minute only after a start or a snapshot.
+ *   is found wrong. That may take the quiet minute only after a start or a snapshot.
+ *
+ * The row `limit-of-a-split` shows the exception to the first rule: a split ends when the only
+ * voter that was seen to differ loses its vote.
  *
  * Assumed: Raft gives all nodes the same log. A link keeps its order. A mark is on the disk at the
  * end of the turn that sets it. A quiet minute is longer than any delay.
@@ -80,8 +85,9 @@ static struct {
     bool is_fault_ahead; /* C goes wrong when it applies the command at `fault_index`. */
     bool has_gone_wrong;
     bool is_snapshot_wrong;
-    bool was_found; /* C has had the verdict DIFFERS since it went wrong. */
-    bool is_idle;   /* A quiet minute has passed. Nothing more is committed. */
+    bool is_replaced; /* C has installed a snapshot from after its fault. */
+    bool was_found;   /* C has had the verdict DIFFERS since it went wrong. */
+    bool is_idle;     /* A quiet minute has passed. Nothing more is committed. */
 } run;
 
 /* --- what holds now --------------------------------------------------------------------------- */
@@ -161,7 +167,7 @@ static void check_node(unsigned idx)
                        differs == (node->standing == REPLICA_STANDING_WRONG),
                    "the replica follows the verdict");
     search_require(node->is_ok || run.has_gone_wrong, "nobody is out while all tables are sound");
-    search_require(idx == FAULTY || node->stored != REPLICA_STANDING_WRONG,
+    search_require((idx == FAULTY && !run.is_replaced) || node->stored != REPLICA_STANDING_WRONG,
                    "no sound node is stored as wrong");
     search_require(node->is_ok == (node->stored == REPLICA_STANDING_CONSISTENT),
                    "a node has a mark exactly while it is out");
@@ -179,6 +185,15 @@ static void check_node(unsigned idx)
     run.was_found = run.was_found || (differs && node->is_wrong);
 }
 
+/* Checks a node that has just been put out. */
+static void check_accuser(unsigned idx)
+{
+    const struct node *node = &cluster.nodes[idx];
+    unsigned position = node->applied > node->loaded ? node->applied : node->loaded;
+    search_require(idx == FAULTY || (cluster.log[position].voters >> FAULTY & 1) != 0,
+                   "only a voter's digest puts a sound node out");
+}
+
 static void check_rest(void)
 {
     unsigned sound_voters = 0;
@@ -194,10 +209,13 @@ static void check_rest(void)
             awaits_quiet_minute = awaits_quiet_minute || node->timer_ms != TIMER_NONE;
         }
     }
+    bool is_last_compared = !awaits_quiet_minute;
+    const struct node *faulty = &cluster.nodes[FAULTY];
+    search_require(!(faulty->is_wrong && faulty->is_ok && sound_voters > 0 && is_last_compared),
+                   "a wrong node does not serve beside a sound voter");
     if (sound_voters <= voter_count() / 2 || (has_gap && awaits_quiet_minute)) {
         return;
     }
-    bool is_last_compared = !awaits_quiet_minute;
     for (unsigned idx = 0; idx < NODE_COUNT; idx++) {
         const struct node *node = &cluster.nodes[idx];
         if (is_up(idx) && !node->is_wrong) {
@@ -290,6 +308,7 @@ static bool install(unsigned idx)
         node->is_wrong = false;
         run.is_fault_ahead = false;
         run.is_snapshot_wrong = false;
+        run.is_replaced = true;
     }
     node->has_gap = true;
     node_install(idx);
@@ -414,8 +433,12 @@ static bool world_step(unsigned step)
 {
     unsigned idx = step / ACTION_COUNT;
     enum action action = step % ACTION_COUNT;
+    bool had_mark = cluster.nodes[idx].stored != REPLICA_STANDING_CONSISTENT;
     if (!is_in_turn(idx, action) || !act(idx, action)) {
         return false;
+    }
+    if (!had_mark && cluster.nodes[idx].stored != REPLICA_STANDING_CONSISTENT) {
+        check_accuser(idx);
     }
     for (unsigned other_idx = 0; other_idx < NODE_COUNT; other_idx++) {
         if (is_up(other_idx)) {
