@@ -8,7 +8,8 @@
  *     writes over HTTP, and 1.6 (P1, P2, P5, P9, Q1, Q2, Q4);
  *   - what time, a resent command and a settle change: 1.4 (P3, P4, P7);
  *   - that callers have what they were told, although a call that they gave up is applied late,
- * over HTTP or under a channel (P13), and that one teardown runs at a time.
+ *     over HTTP or under a channel (P13);
+ *   - that one teardown runs at a time.
  *
  * It assumes that nodes build commands as world.c does, and that the log has the order of the
  * proposals. One call at a time is unanswered, and one is late. A release counts for the guard only
@@ -91,6 +92,7 @@ static const struct step guard[] = {
     CALL(0, RENEW, SHORT_MS, REESTABLISH, GUARDED),
     UNANSWERED(0, RENEW, SHORT_MS, REESTABLISH, GUARDED),
     UNANSWERED(1, TAKE, SHORT_MS),
+    CALL(1, ACQUIRE, SHORT_MS),
     CALL(1, CLAIM, SHORT_MS, DESTROY),
     CALL(1, RENEW, SHORT_MS, REESTABLISH),
     CALL(1, RELEASE, 0),

@@ -348,7 +348,8 @@ static void note_history(struct world *world, const struct attempt *attempt,
         step->guard == GUARD_NONE) {
         known->history |= HISTORY_HAD_AGAIN;
     }
-    bool may_grant = step->op == OP_KIND_TAKE || step->op == OP_KIND_CLAIM || step->reestablish;
+    bool may_grant = step->op == OP_KIND_TAKE || step->op == OP_KIND_CLAIM ||
+                     step->op == OP_KIND_ACQUIRE || step->reestablish;
     known->has_grant_under_way =
         world->leader_table != NULL &&
         (known->has_grant_under_way || (may_grant && attempt->owner == owner));
