@@ -358,6 +358,12 @@ static void load(const uint8_t *bytes, size_t len)
 
 static const struct script new_socket = {.moves = {GIVES_UP}};
 static const struct script open_socket = {.moves = {{NEXT, CONNECT, AT_REST}, GIVES_UP}};
+static const struct script late_shutdown = {
+    .moves = {{NEXT, CONNECT, AT_REST},
+              {LATE, SEND, ANY_TIME},
+              {LATE, HALF_CLOSE, ANY_TIME},
+              {NEXT, SEND, ANY_TIME}},
+};
 static const struct script unread_reply = {
     .moves = {{NEXT, CONNECT, AT_REST}, {LATE, CONNECT, AT_REST}, GIVES_UP},
     .reply_len = LONG_REPLY_LEN,
@@ -434,6 +440,7 @@ int main(int argc, char **argv)
     static const struct search_row rows[] = {
         {"new-socket", SEARCH_TIER_CI, &new_socket, {WAITS}, NULL},
         {"open-socket", SEARCH_TIER_CI, &open_socket, {READ_FIRST, WAITS}, NULL},
+        {"late-shutdown", SEARCH_TIER_CI, &late_shutdown, {READ_FIRST, WAITS}, NULL},
         {"unread-reply", SEARCH_TIER_CI, &unread_reply, {UNDELIVERED}, NULL},
         {"after-poll", SEARCH_TIER_CI, &after_poll, {UNDELIVERED}, NULL},
         {"full-port", SEARCH_TIER_CI, &full_port, {READ_FIRST, DROPPED}, NULL},
