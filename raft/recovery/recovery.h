@@ -39,6 +39,7 @@ struct recovery_found {
      * would have done. */
     unsigned repairs;
     bool incomplete; /* the log may lack entries that this node has acknowledged */
+    bool differs;    /* True if a comparison has found this table to differ from others. */
     bool member;     /* True if this node is a member in the last configuration that it knows. */
     unsigned voter_count;
     /* The ids of the voters in the last configuration, whether or not it is committed. */

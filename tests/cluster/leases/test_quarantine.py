@@ -241,6 +241,10 @@ def case_recovery_removes_the_mark():
         for node in (wrong, *[node for node in cluster.nodes if node is not wrong]):
             check(node.stop() == 0, f"node {node.number} stops in order")
         check(os.path.exists(mark(wrong, "quarantined")), "there is no mark")
+        for node in cluster.nodes:
+            _, found = cluster.cli_json(node, "cluster", "recover", "--dry-run", "--data",
+                                        node.data)
+            check(found.get("state_differs", False) == (node is wrong), f"the dry run: {found}")
         done = subprocess.run([cluster.program("tenure"), "cluster", "recover", "--yes-i-know",
                                "--data", wrong.data], capture_output=True, text=True, check=False)
         check(done.returncode == 0, f"{done}")
