@@ -123,6 +123,9 @@ struct tombstone_view {
 bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns, struct slice key,
                          struct tombstone_view *out_view);
 
+/* Returns the largest token of an ended lease whose tombstone has been forgotten, or 0. */
+uint64_t fsm_query_forgotten_token(const struct fsm *fsm);
+
 /* Returns true if the owner's set of leases has had this version, and the leases that have left it
  * since are remembered. */
 bool fsm_query_had_set_version(const struct fsm *fsm, struct slice ns, struct slice owner,

@@ -99,6 +99,11 @@ bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns_name, struct sli
     return search.found;
 }
 
+uint64_t fsm_query_forgotten_token(const struct fsm *fsm)
+{
+    return fsm_forgotten(fsm).token;
+}
+
 bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns_name, struct slice key,
                          struct tombstone_view *out_view)
 {

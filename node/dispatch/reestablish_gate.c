@@ -1,6 +1,6 @@
-/* A grant is never removed from the ring. A bucket's chain leads from newer grants to older ones,
+/* A write is never removed from the ring. A bucket's chain leads from newer writes to older ones,
  * so a look-up stops at the first that has been applied. A proposal that was dropped counts as
- * under way until a later one is applied, which the renewal that it has made plain will be. */
+ * under way until a later one is applied, or none is left. */
 #include "node/dispatch/reestablish_gate.h"
 
 #include <stdlib.h>
@@ -8,14 +8,26 @@
 #include "fsm/base/alloc.h"
 #include "fsm/codec/digest.h"
 
+/* What a write may do to a key, as bits. Its effects differ for its own owner and for others. */
+enum effect {
+    EFFECT_GRANTS = 1 << 0,           /* The owner gets a new lease. */
+    EFFECT_GRANTS_UNGUARDED = 1 << 1, /* The same, whoever has had the key before. */
+    EFFECT_BREAKS = 1 << 2,           /* The owner's older leases must not be re-established. */
+};
+
 static bool has_guard(const struct op *op);
+static unsigned effects_of(const struct op *op, const struct gated_command *gated);
+static bool find_last(const struct fsm *fsm, const struct op *op, const struct key_item *item,
+                      struct tombstone_view *out_last);
 static bool is_superseded(const struct reestablish_gate *gate, const struct fsm *fsm,
                           const struct op *op, const struct key_item *item);
+static bool is_broken(const struct fsm *fsm, const struct op *op, const struct key_item *item);
 static void make_plain(struct op *op, struct gated_command *gated);
-static uint64_t owner_hash(const struct op *op);
-static bool grant_is_under_way(const struct reestablish_gate *gate, uint64_t hash);
-static void add_grant(struct reestablish_gate *gate, uint64_t hash);
-static void link_grant(struct reestablish_gate *gate, uint64_t number, uint64_t hash);
+static uint64_t all_keys_hash(const struct op *op);
+static unsigned effects_under_way(const struct reestablish_gate *gate, uint64_t key_hash,
+                                  uint64_t owner_hash);
+static void add_write(struct reestablish_gate *gate, struct key_write write);
+static void link_write(struct reestablish_gate *gate, uint64_t number, struct key_write write);
 static uint64_t continued_since(const struct reestablish_gate *gate, uint64_t token);
 static void add_continuation(struct reestablish_gate *gate, uint64_t token, uint64_t since);
 
@@ -23,8 +35,8 @@ void reestablish_gate_init(struct reestablish_gate *gate, size_t cap)
 {
     CHECK(cap > 0);
     *gate = (struct reestablish_gate){
-        .grants = xcalloc(cap, sizeof *gate->grants),
-        .grant_cap = cap,
+        .writes = xcalloc(cap, sizeof *gate->writes),
+        .write_cap = cap,
         .continuations = xcalloc(cap, sizeof *gate->continuations),
         .continuation_cap = cap,
     };
@@ -32,45 +44,63 @@ void reestablish_gate_init(struct reestablish_gate *gate, size_t cap)
 
 void reestablish_gate_deinit(struct reestablish_gate *gate)
 {
-    free(gate->grants);
+    free(gate->writes);
     free(gate->continuations);
 }
 
-bool reestablish_gate_check(const struct reestablish_gate *gate, const struct fsm *fsm,
-                            struct op *op, struct gated_command *gated)
+enum gate_verdict reestablish_gate_check(const struct reestablish_gate *gate, const struct fsm *fsm,
+                                         struct op *op, struct gated_command *gated)
 {
     CHECK(gated->keys == NULL);
     if (!op->reestablish || !has_guard(op)) {
-        return false;
+        return GATE_VERDICT_PASS;
     }
     gated->checked_index = fsm_index(fsm);
     gated->key_count = op->key_count;
     gated->keys = xcalloc(op->key_count, sizeof *gated->keys);
-    uint64_t seed = owner_hash(op);
+    uint64_t ns_hash = digest_slice(0, op->ns);
+    uint64_t owner_hash = digest_slice(0, op->owner);
+    unsigned for_all = effects_under_way(gate, all_keys_hash(op), owner_hash);
     bool is_plain = false;
+    bool must_wait = false;
     for (uint32_t i = 0; i < op->key_count; i++) {
         const struct key_item *item = &op->keys[i];
-        if (item->has_if_token) {
-            gated->keys[i] = (struct gated_key){item->if_token, is_superseded(gate, fsm, op, item)};
-            is_plain = is_plain || gated->keys[i].is_superseded ||
-                       grant_is_under_way(gate, digest_slice(seed, item->key));
+        if (!item->has_if_token) {
+            continue;
         }
+        unsigned effects =
+            for_all | effects_under_way(gate, digest_slice(ns_hash, item->key), owner_hash);
+        bool is_refused = is_superseded(gate, fsm, op, item) ||
+                          ((effects & EFFECT_GRANTS) != 0 && is_broken(fsm, op, item));
+        gated->keys[i] = (struct gated_key){item->if_token, is_refused};
+        is_plain = is_plain || is_refused;
+        must_wait = must_wait ||
+                    ((effects & EFFECT_GRANTS_UNGUARDED) != 0 && (effects & EFFECT_BREAKS) != 0);
     }
     if (is_plain) {
         make_plain(op, gated);
+        return GATE_VERDICT_PLAIN;
     }
-    return is_plain;
+    return must_wait ? GATE_VERDICT_WAIT : GATE_VERDICT_PASS;
 }
 
 void reestablish_gate_proposed(struct reestablish_gate *gate, const struct op *op,
                                struct gated_command *gated)
 {
-    bool may_grant = op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM ||
-                     op->kind == OP_KIND_ACQUIRE || op->reestablish;
-    if (may_grant && !op->redis) { /* the leases of the Redis port leave no tombstone */
-        uint64_t seed = owner_hash(op);
+    unsigned effects = effects_of(op, gated);
+    if (effects != 0) {
+        uint64_t ns_hash = digest_slice(0, op->ns);
+        uint64_t owner_hash = digest_slice(0, op->owner);
         for (uint32_t i = 0; i < op->key_count; i++) {
-            add_grant(gate, digest_slice(seed, op->keys[i].key));
+            add_write(gate, (struct key_write){digest_slice(ns_hash, op->keys[i].key), owner_hash,
+                                               effects});
+        }
+        for (uint32_t i = 0; i < op->permit_count; i++) {
+            add_write(gate, (struct key_write){digest_slice(ns_hash, op->permits[i].key),
+                                               owner_hash, EFFECT_BREAKS});
+        }
+        if (op->kind == OP_KIND_RELEASE_ALL) {
+            add_write(gate, (struct key_write){all_keys_hash(op), owner_hash, effects});
         }
     }
     gated->proposed = gate->proposed;
@@ -82,6 +112,11 @@ void reestablish_gate_applied(struct reestablish_gate *gate, const struct gated_
     gate->applied = max_u64(gate->applied, gated->proposed);
 }
 
+void reestablish_gate_idle(struct reestablish_gate *gate)
+{
+    gate->applied = gate->proposed;
+}
+
 void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command *gated,
                              struct result *result)
 {
@@ -89,13 +124,15 @@ void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command
     if (result->kind != OP_KIND_RENEW || result->outcome_count != gated->key_count) {
         return; /* the whole command was refused */
     }
-    /* A resent command gets the result of an earlier attempt, which may have been plain. */
-    bool may_be_plain = gated->plain_keys != NULL || result->position.index <= gated->checked_index;
+    /* A resent command gets the result of an earlier attempt, which may have been plain. If that
+     * had only one key, its LAPSED is right. */
+    bool may_be_plain = gated->key_count > 1 && (gated->plain_keys != NULL ||
+                                                 result->position.index <= gated->checked_index);
     gated->outcomes = xcalloc(gated->key_count, sizeof *gated->outcomes);
     for (uint32_t i = 0; i < gated->key_count; i++) {
         struct outcome outcome = result->outcomes[i];
         const struct gated_key *key = &gated->keys[i];
-        if (outcome.kind == OUTCOME_KIND_LAPSED && may_be_plain && !key->is_superseded) {
+        if (outcome.kind == OUTCOME_KIND_LAPSED && may_be_plain && !key->is_refused) {
             outcome.kind = OUTCOME_KIND_UNAVAILABLE;
         } else if (outcome.kind == OUTCOME_KIND_REESTABLISHED && key->if_token != 0) {
             add_continuation(gate, outcome.token, key->if_token);
@@ -133,21 +170,62 @@ static bool has_guard(const struct op *op)
     return false;
 }
 
+/* Returns what `op` may do to its keys, for its own owner. A plain renewal counts as the
+ * re-establishment that it was, so that the gate treats a resent copy alike. */
+static unsigned effects_of(const struct op *op, const struct gated_command *gated)
+{
+    if (op->redis) {
+        return 0; /* the leases of the Redis port leave no tombstone */
+    }
+    if (op->kind == OP_KIND_RELEASE || op->kind == OP_KIND_RELEASE_ALL) {
+        return EFFECT_BREAKS;
+    }
+    if (op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM || op->kind == OP_KIND_ACQUIRE) {
+        return EFFECT_GRANTS | EFFECT_GRANTS_UNGUARDED | (op->destroy ? EFFECT_BREAKS : 0);
+    }
+    bool is_guarded = true;
+    for (uint32_t i = 0; op->reestablish && i < op->key_count; i++) {
+        is_guarded = is_guarded && op->keys[i].has_if_token;
+    }
+    return !is_guarded            ? EFFECT_GRANTS | EFFECT_GRANTS_UNGUARDED
+           : gated->key_count > 0 ? EFFECT_GRANTS
+                                  : 0;
+}
+
+/* Finds the key's live lease, or else its tombstone. Returns false if it has neither. */
+static bool find_last(const struct fsm *fsm, const struct op *op, const struct key_item *item,
+                      struct tombstone_view *out_last)
+{
+    struct lease_view lease;
+    if (fsm_query_owner(fsm, op->ns, item->key, fsm_clock_ms(fsm), &lease)) {
+        *out_last = (struct tombstone_view){
+            .owner = lease.owner, .state = lease.state, .token = lease.token};
+        return true;
+    }
+    return fsm_query_tombstone(fsm, op->ns, item->key, out_last);
+}
+
 /* The state machine itself refuses the tombstone of a teardown marker or of a released lease. */
 static bool is_superseded(const struct reestablish_gate *gate, const struct fsm *fsm,
                           const struct op *op, const struct key_item *item)
 {
-    struct lease_view lease;
     struct tombstone_view last;
-    if (fsm_query_owner(fsm, op->ns, item->key, fsm_clock_ms(fsm), &lease)) {
-        last = (struct tombstone_view){
-            .owner = lease.owner, .state = lease.state, .token = lease.token};
-    } else if (!fsm_query_tombstone(fsm, op->ns, item->key, &last) ||
-               last.reason == END_REASON_RELEASED) {
-        return false;
-    }
-    return last.state == LEASE_STATE_OWN && slice_equal(last.owner, op->owner) &&
+    return find_last(fsm, op, item, &last) && last.reason != END_REASON_RELEASED &&
+           last.state == LEASE_STATE_OWN && slice_equal(last.owner, op->owner) &&
            continued_since(gate, last.token) > item->if_token;
+}
+
+/* Returns true if the table shows a history for which the state machine refuses the guard, as long
+ * as no newer tombstone hides it. */
+static bool is_broken(const struct fsm *fsm, const struct op *op, const struct key_item *item)
+{
+    struct tombstone_view last;
+    if (!find_last(fsm, op, item, &last)) {
+        return fsm_query_forgotten_token(fsm) > item->if_token;
+    }
+    return last.token >= item->if_token &&
+           (!slice_equal(last.owner, op->owner) || last.reason == END_REASON_RELEASED ||
+            (last.state == LEASE_STATE_DEL && last.token > item->if_token));
 }
 
 /* Only a re-establishment may carry metadata, an identity or permits. */
@@ -167,44 +245,49 @@ static void make_plain(struct op *op, struct gated_command *gated)
     op->permit_count = 0;
 }
 
-static uint64_t owner_hash(const struct op *op)
+/* Returns the hash that stands for all keys of the operation's owner. */
+static uint64_t all_keys_hash(const struct op *op)
 {
-    return digest_slice(digest_slice(0, op->ns), op->owner);
+    return digest_slice(digest_slice(1, op->ns), op->owner);
 }
 
-static bool grant_is_under_way(const struct reestablish_gate *gate, uint64_t hash)
+/* Returns what the writes under way may do to this key, for this owner. */
+static unsigned effects_under_way(const struct reestablish_gate *gate, uint64_t key_hash,
+                                  uint64_t owner_hash)
 {
-    uint64_t number = gate->grants[hash % gate->grant_cap].latest;
+    unsigned effects = 0;
+    uint64_t number = gate->writes[key_hash % gate->write_cap].latest;
     while (number > gate->applied) {
-        const struct grant_slot *slot = &gate->grants[number % gate->grant_cap];
-        if (slot->hash == hash) {
-            return true;
+        const struct write_slot *slot = &gate->writes[number % gate->write_cap];
+        if (slot->write.key_hash == key_hash) {
+            bool is_own = slot->write.owner_hash == owner_hash;
+            effects |= is_own ? slot->write.effects : EFFECT_BREAKS;
         }
         number = slot->previous;
     }
-    return false;
+    return effects;
 }
 
-static void add_grant(struct reestablish_gate *gate, uint64_t hash)
+static void add_write(struct reestablish_gate *gate, struct key_write write)
 {
-    if (gate->proposed - gate->applied == gate->grant_cap) {
-        struct grant_slot *full = gate->grants;
-        size_t full_cap = gate->grant_cap;
-        gate->grant_cap *= 2;
-        gate->grants = xcalloc(gate->grant_cap, sizeof *gate->grants);
+    if (gate->proposed - gate->applied == gate->write_cap) {
+        struct write_slot *full = gate->writes;
+        size_t full_cap = gate->write_cap;
+        gate->write_cap *= 2;
+        gate->writes = xcalloc(gate->write_cap, sizeof *gate->writes);
         for (uint64_t number = gate->applied + 1; number <= gate->proposed; number++) {
-            link_grant(gate, number, full[number % full_cap].hash);
+            link_write(gate, number, full[number % full_cap].write);
         }
         free(full);
     }
-    link_grant(gate, ++gate->proposed, hash);
+    link_write(gate, ++gate->proposed, write);
 }
 
-static void link_grant(struct reestablish_gate *gate, uint64_t number, uint64_t hash)
+static void link_write(struct reestablish_gate *gate, uint64_t number, struct key_write write)
 {
-    struct grant_slot *slot = &gate->grants[number % gate->grant_cap];
-    struct grant_slot *bucket = &gate->grants[hash % gate->grant_cap];
-    slot->hash = hash;
+    struct write_slot *slot = &gate->writes[number % gate->write_cap];
+    struct write_slot *bucket = &gate->writes[write.key_hash % gate->write_cap];
+    slot->write = write;
     slot->previous = bucket->latest;
     bucket->latest = number;
 }

@@ -4,15 +4,20 @@
  * The state machine remembers only the last end of a key. Suppose that Alice holds token 5, Bob
  * tears the key down, and Alice's next `take` is settled. The tombstone is then Alice's own, and
  * the state machine would re-establish her lease. Replicas of all releases must decide alike, so
- * the leader decides instead: it proposes such a command as a *plain* renewal, which creates no
- * lease. It does so if, for any key,
+ * the leader decides instead, from its table and from the writes that it has proposed and not yet
+ * applied. Nothing else can change the key before the renewal, since a leader serves only once it
+ * has applied the entries of earlier terms.
+ *
+ * The leader proposes the command as a *plain* renewal, which creates no lease, if for any key
  *
  *   - the lease is *superseded*: the table has a newer lease or tombstone of the same owner; or
- *   - a command that may grant the key to that owner has been proposed and not yet applied.
+ *   - the table forbids the re-establishment, and a grant to that owner is under way.
  *
- * Nothing else can give the key such a tombstone before the renewal is applied, since a leader
- * serves only once it has applied the entries of earlier terms. A plain renewal answers LAPSED for
- * every absent key. Where the lease was not superseded, the gate changes that to UNAVAILABLE.
+ * A plain renewal answers LAPSED for every absent key. For the command's other keys, the gate
+ * changes that to UNAVAILABLE.
+ *
+ * The command must *wait* if both a grant to that owner and a write that may forbid it are under
+ * way, since nobody knows yet how they end.
  *
  * A newer lease hides nothing if it *continues* the older one: it was granted to the holder of that
  * lease, or re-established under its guard. The gate remembers some of those. Forgetting one
@@ -22,11 +27,24 @@
 
 #include "fsm/fsm.h"
 
-/* Grants are numbered from 1 as they are proposed, and kept in a ring that is also a hash table. */
-struct grant_slot {
-    uint64_t hash;     /* of the namespace, owner and key of the grant whose number leads here */
-    uint64_t previous; /* the number of the grant before it in the same bucket, or 0 */
-    uint64_t latest;   /* the number of the last grant in the bucket with this index, or 0 */
+/* One key of a proposed command. */
+struct key_write {
+    uint64_t key_hash; /* of the namespace and the key */
+    uint64_t owner_hash;
+    unsigned effects; /* bits of enum effect */
+};
+
+/* Writes are numbered from 1 as they are proposed, and kept in a ring that is also a hash table. */
+struct write_slot {
+    struct key_write write; /* the one whose number leads here */
+    uint64_t previous;      /* the number of the write before it in the same bucket, or 0 */
+    uint64_t latest;        /* the number of the last write in the bucket with this index, or 0 */
+};
+
+enum gate_verdict {
+    GATE_VERDICT_PASS,
+    GATE_VERDICT_PLAIN, /* The operation has been made a plain renewal. */
+    GATE_VERDICT_WAIT,  /* It must not be proposed now. */
 };
 
 /* The lease with `token` continues each lease of its key and owner from the token `since` on. */
@@ -36,22 +54,22 @@ struct continuation {
 };
 
 struct reestablish_gate {
-    struct grant_slot *grants; /* owned; grows with the keys of the proposals under way */
-    size_t grant_cap;
-    uint64_t proposed; /* the number of the last grant */
-    uint64_t applied;  /* the grants up to this number have been applied, or never will be */
+    struct write_slot *writes; /* owned; grows with the keys of the proposals under way */
+    size_t write_cap;
+    uint64_t proposed; /* the number of the last write */
+    uint64_t applied;  /* the writes up to this number have been applied, or never will be */
     struct continuation *continuations; /* owned; indexed by the token */
     size_t continuation_cap;
 };
 
 struct gated_key {
     uint64_t if_token; /* 0 if the key has no guard */
-    bool is_superseded;
+    bool is_refused;   /* The command is plain because of this key. */
 };
 
 /* What the gate keeps about one proposal. It starts as all zeros, and owns its arrays. */
 struct gated_command {
-    uint64_t proposed;      /* the gate's `proposed`, with this command's grants */
+    uint64_t proposed;      /* the gate's `proposed`, with this command's writes */
     uint64_t checked_index; /* the table's index at the check */
     uint32_t key_count;     /* 0 unless the command is a guarded re-establishment */
     struct gated_key *keys;
@@ -59,14 +77,14 @@ struct gated_command {
     struct outcome *outcomes;
 };
 
-/* The gate remembers up to `cap` continuations, and starts with room for as many grants. */
+/* The gate remembers up to `cap` continuations, and starts with room for as many writes. */
 void reestablish_gate_init(struct reestablish_gate *gate, size_t cap);
 void reestablish_gate_deinit(struct reestablish_gate *gate);
 
-/* Checks an operation that the leader is about to propose. Returns true if it has made *op a plain
- * renewal, whose keys `gated` owns. */
-bool reestablish_gate_check(const struct reestablish_gate *gate, const struct fsm *fsm,
-                            struct op *op, struct gated_command *gated);
+/* Checks an operation that the leader is about to propose. If it makes *op plain, `gated` owns its
+ * keys. */
+enum gate_verdict reestablish_gate_check(const struct reestablish_gate *gate, const struct fsm *fsm,
+                                         struct op *op, struct gated_command *gated);
 
 /* Call it for every operation that the replica has accepted, in the order of the log. */
 void reestablish_gate_proposed(struct reestablish_gate *gate, const struct op *op,
@@ -74,6 +92,9 @@ void reestablish_gate_proposed(struct reestablish_gate *gate, const struct op *o
 
 /* Call it for every proposal that has been applied. */
 void reestablish_gate_applied(struct reestablish_gate *gate, const struct gated_command *gated);
+
+/* Call it when no proposal is under way. */
+void reestablish_gate_idle(struct reestablish_gate *gate);
 
 /* Reads and corrects the result of a proposal with a `key_count`. `gated` then owns the
  * outcomes. */

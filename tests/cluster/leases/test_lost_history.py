@@ -80,6 +80,39 @@ def case_teardown_under_way():
             check((outcome == "REESTABLISHED") == (name == "control"), f"{name}: {outcome}")
 
 
+def case_harmless_writes_under_way():
+    """Calls of Alice that are still under way, and can hide nothing, change no answer."""
+    with Cluster(1) as cluster, cluster.leader().api() as api:
+        node, lease = cluster.leader(), {"owner": "alice", "ttl_ms": TTL_MS}
+
+        def renewal(tokens):
+            keys = [{"key": key, "if_token": token} for key, token in tokens.items()]
+            return "renew", {**lease, "keys": keys, "reestablish": True}
+
+        def last_of(*calls):
+            node.pause()  # so that it reads them in one turn
+            sent = [api.send(method, **parameters) for method, parameters in calls]
+            node.resume()
+            reply = dict(api.receive() for _ in calls)[sent[-1]]
+            check(not reply.error, f"{reply.error}")
+            return [outcome["outcome"] for outcome in reply.result["outcomes"]]
+
+        adoption = "claim", {**lease, "key": "k", "adopt": True, "grace_ms": TTL_MS}
+        expect(last_of(adoption, renewal({"k": take_briefly(node, "k", "alice")})), "REESTABLISHED")
+
+        released = {"r": one(node, "take", "r", "alice", ttl_ms=TTL_MS)["token"]}
+        one(node, "release", "r", "alice")
+        expect(last_of(renewal(released), renewal(released)), "LAPSED")
+
+        live = {"live": one(node, "take", "live", "alice", ttl_ms=TTL_MS)["token"]}
+        both = {**live, "gone": take_briefly(node, "gone", "alice")}
+        expect(last_of(renewal(live), renewal(both)), "RENEWED", "REESTABLISHED")
+
+        rival = "claim", {**lease, "owner": "bob", "key": "live"}
+        own = "claim", {**lease, "key": "live"}
+        expect(last_of(own, rival, renewal(live)), "STALE")
+
+
 def case_own_newer_token():
     """A grant of Alice's live lease hides nothing, nor does her own re-establishment, although she
     has not learned their tokens."""

@@ -1,4 +1,4 @@
-/* What tests/search/leases and the cluster cases leave out: many grants under way, resent commands,
+/* What tests/search/leases and the cluster cases leave out: many writes under way, resent commands,
  * and set versions across a reported loss. */
 #include <stdio.h>
 
@@ -12,61 +12,82 @@
 static const struct ask renewal = {
     .owner = "A", .key = "k", .reestablish = true, .guarded = true, .if_token = 1};
 
-static bool is_made_plain(const struct reestablish_gate *gate, const struct driver *driver,
-                          const struct ask *ask)
+static enum gate_verdict verdict_on(const struct reestablish_gate *gate,
+                                    const struct driver *driver, const struct ask *ask)
 {
     struct key_item item;
     struct op op = driver_op(OP_KIND_RENEW, ask, &item);
     struct gated_command gated = {0};
-    bool is_plain = reestablish_gate_check(gate, driver->fsm, &op, &gated);
-    assert_true(op.reestablish != is_plain);
+    enum gate_verdict verdict = reestablish_gate_check(gate, driver->fsm, &op, &gated);
+    assert_true(op.reestablish != (verdict == GATE_VERDICT_PLAIN));
     gated_command_clear(&gated);
-    return is_plain;
+    return verdict;
 }
 
-UNIT(test_reestablish_gate__knows_each_grant_under_way_while_it_grows)
+static struct gated_command propose_take(struct reestablish_gate *gate, const char *owner,
+                                         const char *key)
+{
+    struct key_item item;
+    struct op op = driver_op(OP_KIND_TAKE, &(struct ask){.owner = owner, .key = key}, &item);
+    struct gated_command gated = {0};
+    reestablish_gate_proposed(gate, &op, &gated);
+    return gated;
+}
+
+UNIT(test_reestablish_gate__knows_each_write_under_way_while_it_grows)
 {
     struct driver *driver = driver_create(NULL);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, 2);
     char keys[KEY_COUNT][8];
-    struct gated_command takes[KEY_COUNT] = {0};
+    struct gated_command takes[KEY_COUNT];
+    struct ask ask = renewal;
     for (unsigned i = 0; i < KEY_COUNT; i++) {
         (void)snprintf(keys[i], sizeof keys[i], "k%u", i);
-        struct key_item item;
-        struct op op = driver_op(OP_KIND_TAKE, &(struct ask){.owner = "A", .key = keys[i]}, &item);
-        reestablish_gate_proposed(&gate, &op, &takes[i]);
+        ask.key = keys[i];
+        (void)propose_take(&gate, "A", keys[i]);
+        assert_int_equal(verdict_on(&gate, driver, &ask), GATE_VERDICT_PASS);
+        takes[i] = propose_take(&gate, "B", keys[i]);
         reestablish_gate_applied(&gate, &takes[i / 2]);
         for (unsigned j = 0; j <= i; j++) {
-            struct ask ask = renewal;
             ask.key = keys[j];
-            assert_int_equal(is_made_plain(&gate, driver, &ask), j > i / 2);
-            ask.owner = "B";
-            assert_false(is_made_plain(&gate, driver, &ask));
+            assert_int_equal(verdict_on(&gate, driver, &ask),
+                             j > i / 2 ? GATE_VERDICT_WAIT : GATE_VERDICT_PASS);
         }
     }
+    reestablish_gate_idle(&gate);
+    assert_int_equal(verdict_on(&gate, driver, &ask), GATE_VERDICT_PASS);
     reestablish_gate_deinit(&gate);
     driver_destroy(driver);
 }
 
-UNIT(test_reestablish_gate__does_not_pass_on_the_lapsed_of_an_earlier_plain_attempt)
+/* Returns the first outcome of a resent command of so many keys, whose first attempt was plain. */
+static enum outcome_kind outcome_of_resent(uint32_t key_count)
 {
     struct driver *driver = driver_create(NULL);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, 2);
-    struct key_item item;
-    struct op op = driver_op(OP_KIND_RENEW, &renewal, &item);
+    struct key_item items[2] = {{.key = slice_text("unused")}, {.key = slice_text("other")}};
+    struct op op = driver_op(OP_KIND_RENEW, &renewal, items);
+    op.key_count = key_count;
     op.reestablish = false;
     assert_int_equal(driver_run(driver, &op).outcomes[0].kind, OUTCOME_KIND_LAPSED);
     op.reestablish = true;
     struct gated_command gated = {0};
-    assert_false(reestablish_gate_check(&gate, driver->fsm, &op, &gated));
+    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &op, &gated), GATE_VERDICT_PASS);
     struct result result = driver_repeat(driver, &op, driver->sequence);
     reestablish_gate_answer(&gate, &gated, &result);
-    assert_int_equal(result.outcomes[0].kind, OUTCOME_KIND_UNAVAILABLE);
+    enum outcome_kind kind = result.outcomes[0].kind;
     gated_command_clear(&gated);
     reestablish_gate_deinit(&gate);
     driver_destroy(driver);
+    return kind;
+}
+
+UNIT(test_reestablish_gate__passes_on_an_earlier_lapsed_only_for_a_single_key)
+{
+    assert_int_equal(outcome_of_resent(1), OUTCOME_KIND_LAPSED);
+    assert_int_equal(outcome_of_resent(2), OUTCOME_KIND_UNAVAILABLE);
 }
 
 /* Runs a renew_all as the leader does. `between`, unless NULL, is applied after its check. */

@@ -3,6 +3,7 @@
  * newer than the late call, and times relative to the clock. Ends count only in a row that reads
  * them. */
 #include "fsm/codec/digest.h"
+#include "fsm/codec/digest.h"
 #include "fsm/fsm_state.h"
 #include "tests/search/leases/world.h"
 
@@ -151,7 +152,22 @@ static void put_gate(struct print *print, const struct fsm *table)
                     .key_count = 1};
     struct gated_command gated = {0};
     put(print, reestablish_gate_check(&world->gate, table, &op, &gated));
-    put(print, gated.keys[0].is_superseded);
+    put(print, gated.keys[0].is_refused);
+}
+
+/* What the writes that the leader has not applied may do, by key and by owner. */
+static void put_writes_under_way(struct print *print)
+{
+    const struct reestablish_gate *gate = &print->world->gate;
+    uint64_t key_hash = digest_slice(digest_slice(0, slice_text(NAMESPACE)), key_name(KEY_K));
+    uint64_t owner_hash = digest_slice(0, owner_name_of(print->world->bounds->owner_of[0]));
+    uint64_t effects = 0;
+    for (uint64_t number = gate->applied + 1; number <= gate->proposed; number++) {
+        const struct key_write *write = &gate->writes[number % gate->write_cap].write;
+        effects |= (write->owner_hash == owner_hash ? write->effects : 0x80u)
+                   << (write->key_hash == key_hash ? 0 : 8);
+    }
+    put(print, effects);
 }
 
 static void put_history(struct print *print)
@@ -169,6 +185,7 @@ static void put_history(struct print *print)
     if (world->leader_table != NULL) {
         put_gate(print, world->leader_table);
         put(print, world->knowledge.has_grant_under_way);
+        put_writes_under_way(print);
     }
 }
 

@@ -198,7 +198,7 @@ static const struct step permits[] = {
     }
 #define GUARD_SITUATIONS                                                                           \
     {                                                                                              \
-        "REESTABLISHED", "a hidden owner", "UNAVAILABLE", "STALE"                                  \
+        "REESTABLISHED", "a hidden owner", "a wait at the gate", "STALE"                           \
     }
 #define HTTP_SITUATIONS                                                                            \
     {                                                                                              \

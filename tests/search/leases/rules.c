@@ -154,9 +154,8 @@ static bool check_guard(struct knowledge *known, const struct attempt *attempt)
         search_require(known->history != 0 || is_forgotten, "guard: LAPSED has one of its reasons");
         return true;
     }
-    if (kind == OUTCOME_KIND_UNAVAILABLE) {
-        search_require(known->has_grant_under_way, "guard: only a grant under way defers it");
-        return true;
+    if (known->has_grant_under_way) { /* it forbids nothing itself, and must hide nothing */
+        known->history &= ~(uint64_t)HISTORY_HAD_AGAIN;
     }
     search_require(!(known->history & HISTORY_RELEASED), "guard: this lease was released");
     search_require(!(known->history & HISTORY_OTHER_OWNER), "guard: another owner had the key");

@@ -8,7 +8,7 @@
 #include "tests/search/leases/arena.h"
 
 #define GATE_CAP  64u /* more tokens than a run draws while an older one matters */
-#define GRANT_CAP 2u  /* so that the gate's ring wraps and grows */
+#define WRITE_CAP 2u  /* so that the gate's ring wraps and grows */
 
 /* An operation with the arrays to which it points. */
 struct built_op {
@@ -134,7 +134,12 @@ static struct result propose(uint64_t origin, struct op op)
 {
     struct gated_command gated = {0};
     const struct fsm *table = world->leader_table != NULL ? world->leader_table : world->fsm;
-    (void)reestablish_gate_check(&world->gate, table, &op, &gated);
+    if (reestablish_gate_check(&world->gate, table, &op, &gated) == GATE_VERDICT_WAIT) {
+        search_reach(true, "a wait at the gate"); /* the router sends it again later */
+        reestablish_gate_idle(&world->gate);
+        gated_command_clear(&gated);
+        CHECK(reestablish_gate_check(&world->gate, world->fsm, &op, &gated) != GATE_VERDICT_WAIT);
+    }
     reestablish_gate_proposed(&world->gate, &op, &gated);
     struct result result = apply_numbered(origin, &op);
     if (gated.key_count > 0) {
@@ -145,6 +150,17 @@ static struct result propose(uint64_t origin, struct op op)
         reestablish_gate_applied(&world->gate, &gated);
     }
     return result;
+}
+
+/* A release that is past the retention forbids nothing, whatever tombstone comes after it. */
+static void forget_old_release(void)
+{
+    struct tombstone_view end;
+    if (world->table.leases[KEY_K].state == 0 &&
+        !fsm_query_tombstone(world->fsm, slice_text(NAMESPACE), key_name(KEY_K), &end) &&
+        fsm_query_forgotten_token(world->fsm) == world->knowledge.granted[0]) {
+        world->knowledge.history &= ~(uint64_t)HISTORY_RELEASED;
+    }
 }
 
 static struct fsm *copy_of(const struct fsm *fsm)
@@ -387,6 +403,7 @@ static void carry_out(const struct step *step)
         break;
     case STEP_FALL_BEHIND:
         world->leader_table = copy_of(world->fsm);
+        forget_old_release();
         break;
     case STEP_TICK:
     case STEP_REMOVE:
@@ -404,7 +421,7 @@ static unsigned begin(const void *bounds)
     world->bounds = bounds;
     world->fsm = fsm_create();
     reestablish_gate_init(&world->gate, GATE_CAP);
-    world->gate.grant_cap = GRANT_CAP;
+    world->gate.write_cap = WRITE_CAP;
     decoder = result_decoder_create();
     struct op bootstrap = {
         .kind = OP_KIND_BOOTSTRAP, .identity = {{1}, 1, 1}, .settings = settings_default()};
