@@ -349,7 +349,7 @@ static void send_reply(const struct router_effect *effect)
     }
 }
 
-static void carry_out_effects(void)
+void node_carry_out_effects(void)
 {
     struct router_effect effect;
     while (router_next_effect(world.router, world.now_ns, &effect)) {
@@ -395,7 +395,7 @@ void node_turn(void)
         }
     }
     router_tick(world.router, world.now_ns);
-    carry_out_effects();
+    node_carry_out_effects();
     for (unsigned idx = 0; idx < world.call_count; idx++) {
         if (world.calls[idx].has_hung_up && world.calls[idx].stage == STAGE_UNWRITTEN) {
             node_deliver(idx, false);
@@ -404,6 +404,6 @@ void node_turn(void)
             end_call(idx, false);
         }
     }
-    carry_out_effects();
+    node_carry_out_effects();
     CHECK(world.router->slot_count < JOBS_USED_MAX && world.router->window.last < JOBS_USED_MAX);
 }

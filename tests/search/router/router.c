@@ -25,7 +25,8 @@
  *
  * Left out: HTTP, the Redis port and channels; permits, teardown and guards; a second owner at the
  * node; a graceful stop; a restore; the shares of urgent and large writes in a full window; a read
- * that is given up or waits for an expiry; more than 63 attempts at one command.
+ * that is given up, waits for an expiry or shows tickets; entries of several commands; more than 63
+ * attempts at one command.
  *
  * The other files are plumbing: arena.c copies a state, and fingerprint.c compares two. */
 #include "tests/search/router/arena.h"
@@ -71,6 +72,10 @@ static const struct search_row rows[] = {
             .calls = 2, .fault_kinds = FAULT_REFUSAL, .faults = 1, .timers = 1,
             .role = ROLE_FOLLOWER),
      .situations = {"a grant is taken back", "a call is split"}},
+    {"listing", SEARCH_TIER_CI,
+     BOUNDS(.menu = {CALL_KIND_CLAIM_BOTH, CALL_KIND_RELEASE, CALL_KIND_LIST}, .calls = 2,
+            .fault_kinds = FAULT_LOSS, .faults = 1, .timers = 1),
+     .situations = {"a grant is taken back", "a call is held back"}},
     {"parking", SEARCH_TIER_CI,
      BOUNDS(.menu = {CALL_KIND_CLAIM, CALL_KIND_RELEASE, CALL_KIND_OWNER}, .calls = 3, .timers = 2,
             .has_tiny_window = true),

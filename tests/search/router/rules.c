@@ -160,8 +160,12 @@ void rules_on_reply(unsigned call, const struct proto_reply *reply)
 
 void rules_on_read(unsigned call)
 {
-    world.calls[call].fates[KEY_MAIN].is_served = true;
-    world.calls[call].fates[KEY_MAIN].verdict = VERDICT_SEEN;
+    for (unsigned key = 0; key < KEY_COUNT; key++) {
+        if (names_key(&world.asked[call].op, key)) {
+            world.calls[call].fates[key].is_served = true;
+            world.calls[call].fates[key].verdict = VERDICT_SEEN;
+        }
+    }
 }
 
 void rules_on_delivery(unsigned call, bool wholly)

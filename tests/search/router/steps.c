@@ -28,6 +28,7 @@ static const struct {
     [CALL_KIND_RELEASE] = {"release", PROTO_METHOD_RELEASE, 1, 0},
     [CALL_KIND_RELEASE_BOTH] = {"release of both keys", PROTO_METHOD_RELEASE, 2, 0},
     [CALL_KIND_OWNER] = {"owner", PROTO_METHOD_OWNER, 1, 0},
+    [CALL_KIND_LIST] = {"list", PROTO_METHOD_LIST, 0, 0},
 };
 
 /* Counts the fault, if the row still allows it. */
@@ -79,11 +80,16 @@ static bool send_call(unsigned which)
     return true;
 }
 
+static bool is_write(enum call_kind kind)
+{
+    return !proto_method_reads(call_kinds[kind].method);
+}
+
 /* A read changes nothing, so it is never given up. */
 static bool is_open_write(unsigned which)
 {
     return which < world.call_count && world.calls[which].stage != STAGE_OVER &&
-           !world.calls[which].has_hung_up && world.calls[which].kind != CALL_KIND_OWNER;
+           !world.calls[which].has_hung_up && is_write(world.calls[which].kind);
 }
 
 static bool hang_up(unsigned which)
@@ -98,8 +104,7 @@ static bool hang_up(unsigned which)
 
 static bool send_call_and_hang_up(unsigned which)
 {
-    return world.bounds->menu[which] != CALL_KIND_OWNER && send_call(which) &&
-           hang_up(world.call_count - 1);
+    return is_write(world.bounds->menu[which]) && send_call(which) && hang_up(world.call_count - 1);
 }
 
 static bool pass_deadline(unsigned which)
@@ -311,6 +316,17 @@ static bool follow_peer(unsigned which)
     return true;
 }
 
+/* The node may ask the router for effects before it has run a timer that is due. */
+static bool follow_peer_at_deadline(unsigned which)
+{
+    if (world.knows_leader || !pass_deadline(which)) {
+        return false;
+    }
+    (void)follow_peer(0);
+    node_carry_out_effects();
+    return true;
+}
+
 static bool win_election(unsigned which)
 {
     (void)which;
@@ -386,6 +402,7 @@ static const struct step {
     {break_link, "the link to the leader breaks", CHOICE_NONE, false},
     {lose_leader, "an election begins", CHOICE_NONE, false},
     {follow_peer, "a peer wins the election", CHOICE_NONE, false},
+    {follow_peer_at_deadline, "a peer wins at the deadline of call", CHOICE_NUMBER, false},
     {win_election, "the node wins the election", CHOICE_NONE, false},
     {forget_origin, "the state machine forgets origin", CHOICE_NUMBER, false},
     {restart, "the node restarts", CHOICE_NONE, false},

@@ -31,6 +31,7 @@ enum call_kind {
     CALL_KIND_RELEASE,
     CALL_KIND_RELEASE_BOTH,
     CALL_KIND_OWNER,
+    CALL_KIND_LIST, /* It names no key, and shows both. */
 };
 
 enum fault {
@@ -187,6 +188,8 @@ void node_lose_leader(void);
 void node_learn_leader(enum role role);
 /* One turn of the node's loop. */
 void node_turn(void);
+/* The part of a turn that sends commands and replies. It runs no timer. */
+void node_carry_out_effects(void);
 void node_deliver(unsigned call, bool wholly);
 void node_receive(unsigned answer_idx);
 /* Returns false if no read waits for the leader. */
