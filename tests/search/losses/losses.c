@@ -18,7 +18,8 @@
  * Assumed: the wall clock gives a token floor above all earlier tokens, and a second passes between
  * two losses. A late release arrives within DELAY_ENTRIES_MAX entries.
  * Left out: the files (tests/raft/recovery), terms and the Redis port's counts (tests/cluster),
- * settles, permits and queues. */
+ * settles, permits and queues; release_all and purge; late calls other than a release of one key.
+ * Each row bounds the calls before the save, in the lost log, and after a loss. */
 #include <stdio.h>
 #include <string.h>
 
@@ -161,6 +162,14 @@ static void check_grant(const struct table *table, enum step step, const struct 
     }
 }
 
+/* Alice has been granted k or has renewed it. A release that is under way must not end it now. */
+static void note_write_of_k(void)
+{
+    if (callers->late.step != 0) {
+        callers->late.is_overtaken = true;
+    }
+}
+
 static void call_one_key(struct table *table, enum step step)
 {
     const struct call *call = &calls[step];
@@ -186,8 +195,8 @@ static void call_one_key(struct table *table, enum step step)
     }
     callers->believed_token[call->key_idx] = outcome->token;
     callers->last_index = result->position.index;
-    if (callers->late.step != 0 && call->key_idx == 0 && outcome->token != 0) {
-        callers->late.is_overtaken = true;
+    if (call->key_idx == 0 && outcome->token != 0) {
+        note_write_of_k();
     }
 }
 
@@ -199,6 +208,7 @@ static void renew_all(struct table *table)
     op.set_version = callers->set_version;
     const struct result *result = table_run(table, &op);
     CHECK(result->status == STATUS_OK);
+    search_reach(result->departure_count > 0 && callers->loss_count > 0, "departure named");
     for (unsigned i = 0; i < KEY_COUNT; i++) {
         uint64_t *believed_token = &callers->believed_token[i];
         for (uint32_t j = 0; j < result->departure_count; j++) {
@@ -211,6 +221,11 @@ static void renew_all(struct table *table)
         }
         search_require(*believed_token == 0 || token_of_alice(table, i) != 0,
                        "renew_all hides the loss of no lease");
+    }
+    if (token_of_alice(table, 0) != 0) {
+        search_reach(callers->late.step != 0 && !callers->late.is_overtaken,
+                     "overtaken by renew_all");
+        note_write_of_k();
     }
     callers->has_set_version = true;
     callers->set_version = result->set_version;
@@ -431,6 +446,8 @@ static void load(const uint8_t *bytes, size_t len)
 #define ORDER      (WITH(STEP_CLAIM_K) | WITH(STEP_REESTABLISH) | WITH(STEP_TICK))
 #define INDEXES    (WITH(STEP_CLAIM_K) | WITH(STEP_GIVE_UP_INDEXED))
 #define CHANNELS   (WITH(STEP_CLAIM_K) | WITH(STEP_TICK) | WITH(STEP_GIVE_UP_CHANNEL))
+#define DEPARTURES                                                                                 \
+    (WITH(STEP_CLAIM_K) | WITH(STEP_RENEW_ALL) | WITH(STEP_BOB_TAKES) | WITH(STEP_TICK))
 #define LEASE_SITUATIONS                                                                           \
     {                                                                                              \
         "adopted", "re-established", "listed again", "marker restored", "lease recovered"          \
@@ -442,10 +459,20 @@ int main(int argc, char **argv)
     const struct search_row rows[] = {
         {"leases", SEARCH_TIER_CI, BOUNDS(LEASES, {2, 1, 2}, 1, NULL), LEASE_SITUATIONS, NULL},
         {"lost-leases", SEARCH_TIER_CI, BOUNDS(LEASES, {1, 2, 2}, 1, NULL), LEASE_SITUATIONS, NULL},
+        {"departures",
+         SEARCH_TIER_CI,
+         BOUNDS(DEPARTURES, {1, 1, 4}, 1, NULL),
+         {"listed again", "departure named"},
+         NULL},
         {"late",
          SEARCH_TIER_CI,
          BOUNDS(ORDER | INDEXES | CHANNELS, {2, 3, 2}, 1, NULL),
          {"index refused", "channel refused", "release served"},
+         NULL},
+        {"late-renew-all",
+         SEARCH_TIER_CI,
+         BOUNDS(INDEXES | WITH(STEP_RENEW_ALL), {2, 2, 2}, 1, NULL),
+         {"overtaken by renew_all", "index refused"},
          NULL},
         {"late-twice",
          SEARCH_TIER_CI,
