@@ -9,7 +9,7 @@
  *   - An entry or a snapshot names the format of all that it holds. So a release that would apply
  *     it differently stops. Nothing else is needed to keep the replicas equal.
  *   - The format rises only as far as a request needs, and as all voters and standbys have
- * reported.
+ *     reported.
  *   - A request is refused, or loses an optional flag, only while one of them lacks that format.
  *   - No voter or standby meets an entry that it cannot read.
  *
@@ -98,31 +98,39 @@ static bool has_log(unsigned node)
 
 /* --- members ---------------------------------------------------------------------------------- */
 
-static struct swim *gossip_of(unsigned node, uint32_t format)
+static struct swim *gossip_of(unsigned node, uint32_t format, uint32_t incarnation)
 {
     struct swim_config config = {
         .self_id = node + 1,
-        .incarnation = 1,
+        .incarnation = incarnation,
         .about = {.format_min = FORMAT_FIRST, .format_max = (uint16_t)format},
         .seed = 1};
     (void)snprintf(config.about.address, sizeof config.about.address, "10.0.0.%u:7420", node + 1);
     return swim_create(&config, NOW_NS);
 }
 
-/* Updates the common format. Returns true if the leader would promote the third node. */
+static void read_report(struct swim *swim, unsigned node, uint32_t format, uint32_t incarnation)
+{
+    struct swim *peer = gossip_of(node, format, incarnation);
+    buf_clear(&scratch);
+    swim_write_table(peer, NOW_NS, &scratch);
+    swim_read_table(swim, node + 1, buf_slice(&scratch), NOW_NS);
+    swim_destroy(peer);
+}
+
+/* Updates the common format. Returns true if the leader would promote the third node. Each report
+ * has to replace one of the other release, as it does after an upgrade or a downgrade. */
 static bool ask_members(void)
 {
-    struct swim *swim = gossip_of(cluster->leader, cluster->release[cluster->leader]);
+    struct swim *swim = gossip_of(cluster->leader, cluster->release[cluster->leader], 1);
     struct configured_member configuration[NODE_COUNT];
     for (unsigned node = 0; node < NODE_COUNT; node++) {
         enum role role = node != THIRD ? ROLE_VOTER : has_log(node) ? ROLE_STANDBY : ROLE_SPARE;
         configuration[node] = (struct configured_member){.id = node + 1, .role = role};
         if (node != cluster->leader && cluster->reported[node] != 0) {
-            struct swim *peer = gossip_of(node, cluster->reported[node]);
-            buf_clear(&scratch);
-            swim_write_table(peer, NOW_NS, &scratch);
-            swim_read_table(swim, node + 1, buf_slice(&scratch), NOW_NS);
-            swim_destroy(peer);
+            bool is_newest = cluster->reported[node] == FORMAT_VERSION;
+            read_report(swim, node, is_newest ? cluster->older : FORMAT_VERSION, 1);
+            read_report(swim, node, cluster->reported[node], 2);
         }
     }
     const struct members_view view = {.swim = swim,
