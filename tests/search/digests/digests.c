@@ -10,7 +10,8 @@
  * - A node that has matched a majority at an index is put out only by a later index.
  * - Nobody is out before a table is wrong, and only a voter's digest puts a sound node out.
  * - No sound node is stored as wrong, and that includes C once a snapshot has replaced its table.
- * - Once nothing is under way, a wrong node does not serve beside a sound voter.
+ * - Once nothing is under way, a wrong node does not serve beside a sound voter. A voter that was
+ *   outvoted does not count, since it sends no digests.
  * - Once nothing is under way and a sound majority runs, the sound nodes serve and the wrong one
  *   is found wrong. That may take the quiet minute only after a start or a snapshot.
  *
@@ -197,6 +198,7 @@ static void check_accuser(unsigned idx)
 static void check_rest(void)
 {
     unsigned sound_voters = 0;
+    bool has_witness = false;
     bool has_gap = false;
     bool awaits_quiet_minute = false;
     for (unsigned idx = 0; idx < NODE_COUNT; idx++) {
@@ -205,13 +207,14 @@ static void check_rest(void)
             /* A healed node does not count before it has matched. */
             bool counts = votes(idx) && !node->is_wrong && node->stored != REPLICA_STANDING_WRONG;
             sound_voters += counts ? 1 : 0;
+            has_witness = has_witness || (counts && node->verdict != DIGEST_VOTE_VERDICT_DIFFERS);
             has_gap = has_gap || node->has_gap;
             awaits_quiet_minute = awaits_quiet_minute || node->timer_ms != TIMER_NONE;
         }
     }
     bool is_last_compared = !awaits_quiet_minute;
     const struct node *faulty = &cluster.nodes[FAULTY];
-    search_require(!(faulty->is_wrong && faulty->is_ok && sound_voters > 0 && is_last_compared),
+    search_require(!(faulty->is_wrong && faulty->is_ok && has_witness && is_last_compared),
                    "a wrong node does not serve beside a sound voter");
     if (sound_voters <= voter_count() / 2 || (has_gap && awaits_quiet_minute)) {
         return;
