@@ -16,8 +16,8 @@ struct acquire_lock {
     /* The lock's own client. Its owner name is generated, so that no other process shares it. */
     struct tenure_client *client;
     struct tenure_keeper *keeper; /* NULL before acquire_lock_keep() */
-    const char *ns;               /* the namespace of the key */
     struct tenure_item item;
+    struct tenure_derived_id name; /* its `id` is the key of the name lock */
     int cancel_fd;
     int lost_fd;   /* an eventfd that the keeper signals when another process has the lock */
     int either_fd; /* an epoll descriptor on both */
@@ -25,11 +25,12 @@ struct acquire_lock {
     uint64_t until_ns;
 };
 
+static bool take_name_lock(struct acquire_lock *lock, struct tenure_failure *out_failure);
 static void on_lock_event(void *ctx, const struct tenure_event *event);
 static void fail_to_lock(const struct tenure_outcome *outcome, struct tenure_failure *out_failure);
 
 struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
-                                         int cancel_fd)
+                                         const char *owner, int cancel_fd)
 {
     const struct tenure_options own = {.socket = options->socket, .ns = LOCK_NAMESPACE};
     struct acquire_lock *lock = calloc(1, sizeof *lock);
@@ -37,7 +38,8 @@ struct acquire_lock *acquire_lock_create(const struct options *options, const ch
         free(lock);
         return NULL;
     }
-    lock->ns = options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT;
+    const char *ns = options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT;
+    tenure_derive_id((const char *const[]){ns, key, owner}, 3, &lock->name);
     lock->item.key = key;
     lock->cancel_fd = cancel_fd;
     lock->ttl_ms = options->deadline_ms > TENURE_DEADLINE_MS_DEFAULT ? options->deadline_ms
@@ -85,14 +87,16 @@ bool acquire_lock_take(struct acquire_lock *lock, struct tenure_failure *out_fai
         fail_to_lock(outcome, out_failure);
     }
     tenure_reply_free(reply);
+    if (granted && !take_name_lock(lock, out_failure)) {
+        acquire_lock_release(lock);
+        return false;
+    }
     return granted;
 }
 
-bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
-                       const struct tenure_call *timing, struct tenure_failure *out_failure)
+bool acquire_lock_keep(struct acquire_lock *lock, const struct tenure_call *timing,
+                       struct tenure_failure *out_failure)
 {
-    struct tenure_derived_id derived;
-    tenure_derive_id((const char *const[]){lock->ns, lock->item.key, owner}, 3, &derived);
     *out_failure = (struct tenure_failure){.error = TENURE_ERROR_NONE};
     const struct tenure_keeper_options events = {.on_event = on_lock_event, .ctx = lock};
     (void)eventfd_read(lock->lost_fd, &(eventfd_t){0});
@@ -100,10 +104,10 @@ bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
                                                      out_failure) != TENURE_ERROR_NONE) {
         return false;
     }
-    if (tenure_keeper_holds(lock->keeper, NULL, derived.id)) {
+    if (tenure_keeper_holds(lock->keeper, NULL, lock->name.id)) {
         return true;
     }
-    const struct tenure_item item = {.key = derived.id};
+    const struct tenure_item item = {.key = lock->name.id};
     struct tenure_permit_call ask = {.call = *timing};
     ask.call.ttl_ms = min_u64(timing->ttl_ms, lock->ttl_ms);
     ask.call.cancel_fd = lock->cancel_fd;
@@ -134,12 +138,34 @@ uint64_t acquire_lock_left_ms(const struct acquire_lock *lock)
 
 void acquire_lock_release(struct acquire_lock *lock)
 {
-    const struct tenure_call call = {
-        .deadline_ms = RELEASE_MS, .items = &lock->item, .item_count = 1};
+    const struct tenure_item items[] = {{.key = lock->name.id}, lock->item};
+    const struct tenure_call call = {.deadline_ms = RELEASE_MS, .items = items, .item_count = 2};
     struct tenure_reply *reply = NULL;
     lock->until_ns = 0;
     (void)tenure_release(lock->client, &call, &reply, NULL);
     tenure_reply_free(reply);
+}
+
+/* Does not wait, since a process in the fair queue keeps the name lock until it ends. This lock is
+ * granted after the key's and with the same TTL, so `until_ns` holds for both. */
+static bool take_name_lock(struct acquire_lock *lock, struct tenure_failure *out_failure)
+{
+    const struct tenure_item item = {.key = lock->name.id};
+    const struct tenure_call call = {.ttl_ms = lock->ttl_ms,
+                                     .deadline_ms = lock->ttl_ms,
+                                     .cancel_fd = lock->cancel_fd,
+                                     .items = &item,
+                                     .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (tenure_claim(lock->client, &call, &reply, out_failure) != TENURE_ERROR_NONE) {
+        return false;
+    }
+    enum tenure_outcome_kind kind = reply->outcomes[0].kind;
+    if (kind != TENURE_OUTCOME_GRANTED && kind != TENURE_OUTCOME_HELD) {
+        fail_to_lock(&reply->outcomes[0], out_failure);
+    }
+    tenure_reply_free(reply);
+    return kind == TENURE_OUTCOME_GRANTED;
 }
 
 static void on_lock_event(void *ctx, const struct tenure_event *event)

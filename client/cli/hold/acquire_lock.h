@@ -6,7 +6,8 @@
  * The key's own lease stays an ordinary one, and a node of any release can serve the lock.
  *
  * A process that waits in the fair queue cannot lock out other owners for that long. Its lock
- * stands for the key and its own owner name, and it keeps that lock until it ends. */
+ * stands for the key and its own owner name, and it keeps that lock until it ends. The others take
+ * this *name lock* too, for as long as the first, or they would not exclude such a process. */
 #ifndef CLIENT_CLI_HOLD_ACQUIRE_LOCK_H_
 #define CLIENT_CLI_HOLD_ACQUIRE_LOCK_H_
 
@@ -18,21 +19,22 @@ struct acquire_lock;
  * claiming `key` at the same time. The lock borrows `key`. Its calls end early once `cancel_fd` is
  * readable. Returns NULL if out of memory or descriptors. */
 struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
-                                         int cancel_fd);
+                                         const char *owner, int cancel_fd);
 
 /* Frees the lock. It is released if it came from acquire_lock_keep(), and otherwise expires with
  * its TTL. Accepts NULL. */
 void acquire_lock_destroy(struct acquire_lock *lock);
 
-/* Waits for the lock, in order of arrival. Returns false, with the reason in *out_failure, if the
- * lock was not granted. */
+/* Waits for the key's lock, in order of arrival, and then tries the name lock once. Returns false
+ * unless both were granted; out_failure->error is then TENURE_ERROR_NONE only if another process
+ * has the name lock. */
 bool acquire_lock_take(struct acquire_lock *lock, struct tenure_failure *out_failure);
 
-/* Acquires the lock for the key and `owner`, unless this process has it already, and renews it from
- * then on. `timing` gives the wait, the deadline and the longest TTL. Returns false if the lock was
- * not granted; out_failure->error is then TENURE_ERROR_NONE only if another process has it. */
-bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
-                       const struct tenure_call *timing, struct tenure_failure *out_failure);
+/* Acquires the name lock, unless this process has it already, and renews it from then on. `timing`
+ * gives the wait, the deadline and the longest TTL. Returns false if the lock was not granted;
+ * out_failure->error is then TENURE_ERROR_NONE only if another process has it. */
+bool acquire_lock_keep(struct acquire_lock *lock, const struct tenure_call *timing,
+                       struct tenure_failure *out_failure);
 
 /* Returns a descriptor that is readable if `cancel_fd` is, or if another process has got the kept
  * lock, as after a long outage. This one must then leave the queue, or both would be granted. */
@@ -42,7 +44,7 @@ int acquire_lock_cancel_fd(const struct acquire_lock *lock);
  * left for a call. */
 uint64_t acquire_lock_left_ms(const struct acquire_lock *lock);
 
-/* Releases the lock. If that request fails, the lock expires with its TTL. */
+/* Releases both locks of acquire_lock_take(). If that request fails, they expire with their TTL. */
 void acquire_lock_release(struct acquire_lock *lock);
 
 #endif
