@@ -31,6 +31,9 @@ struct history {
     bool never_reestablishes;
     /* Calls fail and overtake each other, but nothing happens that may cost a lease. */
     bool is_healthy;
+    /* The program bypasses its keeper and reservations, so only the cluster keeps its teardowns of
+     * one key apart. */
+    bool bypasses_keeper;
     bool is_printed;
 };
 

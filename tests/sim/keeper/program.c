@@ -7,6 +7,8 @@
 #define DRAIN_STEPS_MAX 1000u
 #define CANCEL_FD       1 /* any descriptor: threads.c draws whether it is readable */
 
+#define TEARDOWN_DEADLINE_MS (SHORT_TTL_MS / 4)
+
 static void on_event(void *ctx, const struct tenure_event *event)
 {
     struct program *program = ctx;
@@ -26,6 +28,7 @@ void program_init(struct program *program, struct history *history, struct servi
     program->promises =
         (struct promises){.history = history, .service = service, .keeper = program->keeper};
     list_init(&program->promises.releases);
+    list_init(&program->promises.markers);
     calls_init(&program->promises);
     program_drain(program);
 }
@@ -98,10 +101,10 @@ static void on_drop(void *ctx)
 static void drop(struct caller *caller)
 {
     struct program *program = caller->program;
-    const struct tenure_verdict verdict = {
-        .ns = NAMESPACE_DEFAULT,
-        .key = caller->items[0].key,
-        .epoch = program->promises.keys[caller->keys[0]].lost_epoch};
+    const struct tenure_verdict verdict = {.ns = NAMESPACE_DEFAULT,
+                                           .key = caller->items[0].key,
+                                           .epoch =
+                                               program->promises.keys[caller->keys[0]].lost_epoch};
     if (verdict.epoch != 0) {
         (void)tenure_keeper_drop(program->keeper, &verdict, on_drop, caller);
     }
@@ -111,6 +114,20 @@ static bool on_idle_check(void *ctx)
 {
     threads_yield();
     return history_draw(ctx, 8) != 0;
+}
+
+/* Works under the marker for a drawn number of steps, and ends the teardown. */
+static void work_under(struct program *program, struct tenure_teardown *teardown,
+                       const struct tenure_outcome *granted)
+{
+    struct marker_record record;
+    promises_on_marker(&program->promises, &record, granted);
+    do {
+        promises_check_marker(&program->promises, &record, teardown);
+        threads_yield();
+    } while (history_draw(program->history, 3) != 0);
+    promises_on_marker_end(&record);
+    (void)tenure_teardown_end(teardown, TEARDOWN_DEADLINE_MS, NULL);
 }
 
 static void tear_down(struct caller *caller)
@@ -124,22 +141,49 @@ static void tear_down(struct caller *caller)
     }
     known->is_reserved = true;
     const struct tenure_call call = {.ttl_ms = draw_ttl_ms(program->history),
-                                     .deadline_ms = SHORT_TTL_MS / 4,
+                                     .deadline_ms = TEARDOWN_DEADLINE_MS,
                                      .cancel_fd = caller->call.cancel_fd};
     struct tenure_teardown *teardown = NULL;
     struct tenure_reply *reply = NULL;
     (void)tenure_reservation_promote(&reservation, &call, &teardown, &reply, NULL);
     if (teardown != NULL) {
         promises_on_let_go(&program->promises, caller->keys[0]);
-        do {
-            promises_check_marker(&program->promises, &reply->outcomes[0], teardown);
-            threads_yield();
-        } while (history_draw(program->history, 3) != 0);
-        (void)tenure_teardown_end(teardown, call.deadline_ms, NULL);
+        work_under(program, teardown, &reply->outcomes[0]);
     }
     tenure_reply_free(reply);
     tenure_reservation_end(reservation);
     known->is_reserved = false;
+}
+
+/* Gives the teardowns a lease of their own owner to turn into a marker. */
+static void claim_plainly(struct caller *caller)
+{
+    struct history *history = caller->program->history;
+    if (history->is_described) {
+        caller->items[0].identity = OUR_IDENTITY;
+        caller->items[0].identity_len = strlen(OUR_IDENTITY);
+    }
+    caller->call.item_count = 1;
+    caller->call.ttl_ms = draw_ttl_ms(history);
+    struct tenure_reply *reply = NULL;
+    (void)tenure_claim(caller->program->client, &caller->call, &reply, NULL);
+    tenure_reply_free(reply);
+}
+
+static void tear_down_plainly(struct caller *caller)
+{
+    struct program *program = caller->program;
+    caller->call.item_count = 1;
+    caller->call.ttl_ms = draw_ttl_ms(program->history);
+    caller->call.deadline_ms = TEARDOWN_DEADLINE_MS;
+    caller->call.wait_ms = history_draw(program->history, 2) == 0 ? TEARDOWN_DEADLINE_MS : 0;
+    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = NULL;
+    (void)tenure_teardown_begin(program->client, &caller->call, &teardown, &reply, NULL);
+    if (teardown != NULL) {
+        work_under(program, teardown, &reply->outcomes[0]);
+    }
+    tenure_reply_free(reply);
 }
 
 static void *run_caller(void *ctx)
@@ -149,6 +193,8 @@ static void *run_caller(void *ctx)
         [TASK_RELEASE] = release,
         [TASK_DROP] = drop,
         [TASK_TEARDOWN] = tear_down,
+        [TASK_PLAIN_CLAIM] = claim_plainly,
+        [TASK_PLAIN_TEARDOWN] = tear_down_plainly,
     };
     struct caller *caller = ctx;
     tasks[caller->task](caller);

@@ -10,6 +10,9 @@ enum task {
     TASK_RELEASE,
     TASK_DROP,
     TASK_TEARDOWN,
+    /* These two bypass the keeper. */
+    TASK_PLAIN_CLAIM,
+    TASK_PLAIN_TEARDOWN,
 };
 
 struct caller {

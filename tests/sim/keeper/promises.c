@@ -159,6 +159,20 @@ void promises_on_drop(struct promises *promises, unsigned key)
     promises_on_let_go(promises, key);
 }
 
+void promises_on_marker(struct promises *promises, struct marker_record *record,
+                        const struct tenure_outcome *granted)
+{
+    *record = (struct marker_record){.key = key_number(slice_text(granted->key)),
+                                     .token = granted->token};
+    list_init(&record->link);
+    list_append(&promises->markers, &record->link);
+}
+
+void promises_on_marker_end(struct marker_record *record)
+{
+    list_remove(&record->link);
+}
+
 /* --- renewals --------------------------------------------------------------------------------- */
 
 static bool is_text(const void *bytes, size_t len, const char *text)
@@ -273,7 +287,8 @@ void promises_check(struct promises *promises)
 {
     bool all_sleep = threads_sleep(THREAD_KIND_RENEWER) && threads_sleep(THREAD_KIND_WATCHER) &&
                      threads_sleep(THREAD_KIND_CALLER);
-    bool may_pause = false; /* a teardown does, before it repeats a request */
+    /* A teardown pauses before it repeats a request. */
+    bool may_pause = promises->history->bypasses_keeper;
     for (unsigned key = 0; key < promises->history->key_count; key++) {
         check_key(promises, key, all_sleep);
         may_pause |= promises->keys[key].is_reserved;
@@ -291,11 +306,26 @@ void promises_check(struct promises *promises)
     }
 }
 
-void promises_check_marker(const struct promises *promises, const struct tenure_outcome *granted,
+void promises_check_marker(struct promises *promises, struct marker_record *record,
                            struct tenure_teardown *teardown)
 {
-    require_covered(promises, key_number(slice_text(granted->key)), granted->token,
-                    tenure_teardown_until_ns(teardown));
+    unsigned key = record->key;
+    record->until_ns = tenure_teardown_until_ns(teardown);
+    require_covered(promises, key, record->token, record->until_ns);
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &promises->markers)
+    {
+        const struct marker_record *other = CONTAINER_OF(link, struct marker_record, link);
+        if (other == record || other->key != key) {
+            continue;
+        }
+        uint64_t older_token = min_u64(record->token, other->token);
+        REQUIRE(other->token != record->token, "two teardowns share a marker");
+        REQUIRE(min_u64(record->until_ns, other->until_ns) <= history_now_ns(promises->history) ||
+                    service_has_revoked(promises->service, key, older_token),
+                "two teardowns work at once");
+    }
 }
 
 void promises_check_at_rest(const struct promises *promises)

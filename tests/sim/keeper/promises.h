@@ -16,11 +16,11 @@ struct knowledge {
     bool is_relied_on; /* and the last that it learned was not a loss */
     bool is_reserved;
     bool is_regranted; /* it was granted the key after the last LOST event */
-    bool was_held;   /* what tenure_keeper_holds() said after the last step */
-    bool is_owed;    /* the lease that it relies on was not held for a time, so LOST must come */
-    bool is_final;   /* it was told of a permanent loss, and granted nothing since */
-    bool has_lapsed; /* the keeper has learned that the cluster lacks a lease that it holds */
-    uint64_t token;  /* the largest that it has seen */
+    bool was_held;     /* what tenure_keeper_holds() said after the last step */
+    bool is_owed;      /* the lease that it relies on was not held for a time, so LOST must come */
+    bool is_final;     /* it was told of a permanent loss, and granted nothing since */
+    bool has_lapsed;   /* the keeper has learned that the cluster lacks a lease that it holds */
+    uint64_t token;    /* the largest that it has seen */
     /* Its token when it last let go. A grant with a smaller one has been released with it. */
     uint64_t released_token;
     enum tenure_event_kind event_kind; /* of the last event */
@@ -40,12 +40,21 @@ struct release_record {
     bool has_begun; /* it no longer waits for other calls */
 };
 
+/* A teardown under whose marker the program works. */
+struct marker_record {
+    struct list link;
+    unsigned key;
+    uint64_t token;
+    uint64_t until_ns; /* the deadline that the program has last read */
+};
+
 struct promises {
     const struct history *history;
     struct service *service;
     struct tenure_keeper *keeper;
     struct knowledge keys[HISTORY_KEYS];
     struct list releases;
+    struct list markers;
 };
 
 /* Returns the token of the keeper's lease, held or lost; 0 if it has none. */
@@ -67,6 +76,11 @@ void promises_on_release(struct promises *promises, struct release_record *recor
 void promises_on_released(struct promises *promises, struct release_record *record,
                           const struct tenure_outcome *outcome);
 
+/* Before and after the work of a teardown, which borrows `record`. */
+void promises_on_marker(struct promises *promises, struct marker_record *record,
+                        const struct tenure_outcome *granted);
+void promises_on_marker_end(struct marker_record *record);
+
 /* --- What the keeper sends and receives. */
 
 /* A release, or any other call that is not the renewer's, is sent. */
@@ -86,8 +100,9 @@ void promises_on_renewed(struct promises *promises, const struct write *write);
  * that it waits for. */
 void promises_check(struct promises *promises);
 
-/* The same bound holds for the marker that `granted` has given to a teardown. */
-void promises_check_marker(const struct promises *promises, const struct tenure_outcome *granted,
+/* The same bound holds for a teardown's marker. No two teardowns have one marker, or believe in
+ * markers of one key at the same time, short of a purge or restore. */
+void promises_check_marker(struct promises *promises, struct marker_record *record,
                            struct tenure_teardown *teardown);
 
 /* After two TTLs without a fault: the table has exactly the leases that the program relies on. */

@@ -30,6 +30,9 @@ enum step {
 /* In a healthy history, all calls are answered after each span of this length. */
 #define HEALTHY_SPAN_MS (SHORT_TTL_MS / 6)
 
+/* In the history of each seed that is a multiple of this, the program bypasses its keeper. */
+#define BYPASS_PERIOD 16u
+
 struct world {
     struct history history;
     struct service service;
@@ -49,6 +52,10 @@ static void draw_conditions(struct world *world)
     history->short_ttl_per_mille = 200 * (1 + history_draw(history, 5));
     history->is_described = history_draw(history, 2) == 0;
     history->never_reestablishes = history_draw(history, 8) == 0;
+    if (history->bypasses_keeper) {
+        history->is_healthy = false;
+        history->caller_count = 2 + history_draw(history, 3);
+    }
     for (unsigned step = 0; step < STEP_KINDS; step++) {
         unsigned weight = 1u << history_draw(history, 3);
         if (step <= STEP_TIME) {
@@ -95,13 +102,22 @@ static void run_thread(struct world *world, enum thread_kind kind)
     }
 }
 
+/* Without the keeper, most calls are teardowns, whichever task was drawn. */
+static void start_task(struct world *world, enum task task)
+{
+    if (world->history.bypasses_keeper) {
+        task = history_draw(&world->history, 4) == 0 ? TASK_PLAIN_CLAIM : TASK_PLAIN_TEARDOWN;
+    }
+    program_start(&world->program, task);
+}
+
 static void play_step(struct world *world)
 {
     struct program *program = &world->program;
     struct service *service = &world->service;
     switch (draw_step(world)) {
     case STEP_ACQUIRE:
-        program_start(program, TASK_ACQUIRE);
+        start_task(world, TASK_ACQUIRE);
         break;
     case STEP_CALLER:
         run_thread(world, THREAD_KIND_CALLER);
@@ -119,10 +135,10 @@ static void play_step(struct world *world)
         run_thread(world, THREAD_KIND_WATCHER);
         break;
     case STEP_RELEASE:
-        program_start(program, TASK_RELEASE);
+        start_task(world, TASK_RELEASE);
         break;
     case STEP_DROP:
-        program_start(program, TASK_DROP);
+        start_task(world, TASK_DROP);
         break;
     case STEP_GIVEN_UP_WRITE:
         service_execute_given_up(service);
@@ -135,7 +151,7 @@ static void play_step(struct world *world)
         service_rival(service, OP_KIND_TAKE);
         break;
     case STEP_TEARDOWN:
-        program_start(program, TASK_TEARDOWN);
+        start_task(world, TASK_TEARDOWN);
         break;
     case STEP_OUTAGE:
         service_set_down(service, history_draw(&world->history, 2) == 0);
@@ -171,6 +187,7 @@ void schedule_play(const struct schedule *schedule)
     struct rng steps;
     rng_init(&steps, schedule->seed);
     rng_init(&world.history.rng, rng_next(&steps));
+    world.history.bypasses_keeper = schedule->seed % BYPASS_PERIOD == 0;
     draw_conditions(&world);
     service_init(&world.service, &world.history);
     program_init(&world.program, &world.history, &world.service);

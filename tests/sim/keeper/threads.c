@@ -119,7 +119,8 @@ static bool can_run(const struct thread *thread)
 static unsigned find_ready(enum thread_kind kind, struct thread **out_ready)
 {
     unsigned count = 0;
-    unsigned end = kind + (kind == THREAD_KIND_CALLER ? history->caller_count + HISTORY_KEYS : 1);
+    unsigned teardowns_max = history->bypasses_keeper ? history->caller_count : HISTORY_KEYS;
+    unsigned end = kind + (kind == THREAD_KIND_CALLER ? history->caller_count + teardowns_max : 1);
     for (unsigned i = kind; i < end; i++) {
         if (can_run(&threads[i])) {
             out_ready[count++] = &threads[i];
