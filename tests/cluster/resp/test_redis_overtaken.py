@@ -37,15 +37,20 @@ def signal_lua(node, number):
         os.kill(int(child), number)
 
 
-def play(node, ours, theirs, number, pair):
-    """Returns true if the result shows that the script has run on what the write left."""
-    start = random.choices([("SET", "mine", "EX", draw_seconds()), ("DEL",)], [4, 1])[0]
-    script, seconds, write = pair[0], draw_seconds(), pair[1].format(draw_seconds()).split()
+def play(node, ours, theirs, number, variant):
+    """Returns true if the result shows that the write came before the script's commit."""
+    script, write, is_watched = variant
+    start = random.choices([("SET", "mine", "EX", draw_seconds()), ("DEL",)], [6, 1])[0]
+    seconds, write = draw_seconds(), write.format(draw_seconds()).split()
 
     def run(order):
         key, replies = f"{order}-{number}", {}
         call = ("EVAL", script, 1, key, seconds)
         ours.ask(start[0], key, *start[1:])
+        if is_watched:  # Only then is the time left read before the script first runs.
+            for words in (("WATCH", key), ("MULTI",), call):
+                ours.ask(*words)
+            call = ("EXEC",)
         if order == "before":
             replies["script"] = ours.ask(*call)
         if order == "around":  # The node reads the key, and then waits for its Lua process.
@@ -55,13 +60,15 @@ def play(node, ours, theirs, number, pair):
         if order == "around":
             signal_lua(node, signal.SIGCONT)
             replies["script"] = ours.reply()
-        if order == "after" or is_error(replies["script"], "TRYAGAIN"):
+        if order == "after":
             replies["script"] = ours.ask(*call)
         return replies, ours.ask("GET", key), round(ours.ask("TTL", key) / STEP_S)
 
     before, after, around = map(run, ("before", "after", "around"))
+    if is_error(around[0]["script"], "TRYAGAIN"):  # The write took longer than a script may wait.
+        return False
     check(around in (before, after),
-          f"{start}, then {write} during {script!r}: {around}, not {before} or {after}")
+          f"{start}, then {write} during {variant}: {around}, not {before} or {after}")
     return around != before
 
 
@@ -69,14 +76,14 @@ def play(node, ours, theirs, number, pair):
 def case_redis_overtaken_scripts(rounds):
     """Another node commits a drawn write between a script's read and its commit. The replies and
     the key are as if the two had run one after the other."""
-    pairs = list(itertools.product(SCRIPTS, WRITES))
-    random.shuffle(pairs)
+    variants = list(itertools.product(SCRIPTS, WRITES, (False, True)))
+    random.shuffle(variants)
     with redis_cluster() as cluster:
         node, other = random.sample(cluster.nodes, 2)
         for each in (node, other):
             await_port(each.redis_port)
         with Wire(node.redis_port) as ours, Wire(other.redis_port) as theirs:
-            overtaken = sum(play(node, ours, theirs, number, pairs[number % len(pairs)])
+            overtaken = sum(play(node, ours, theirs, number, variants[number % len(variants)])
                             for number in range(rounds))
     check(overtaken > 0 or rounds < 20, "no write has changed what a script did")
     return f"{overtaken} of {rounds} writes changed what the script did"
