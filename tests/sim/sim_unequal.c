@@ -6,6 +6,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/hash.h"
+#include "raft/timing/timeouts.h"
 #include "raft/wire/message_codec.h"
 #include "tests/sim/sim_faults.h"
 
@@ -134,6 +135,15 @@ uint64_t sim_unequal_delay_ns(struct sim *sim, unsigned from, unsigned to, bool 
     const struct traits *nodes = sim->unequal->nodes;
     unsigned longest_ms = nodes[from].send_ms + (bulk ? nodes[to].bulk_ms : 0);
     return rng_below(&sim->rng, longest_ms * SIM_MS + 1);
+}
+
+unsigned sim_unequal_timeout_factor(const struct sim *sim)
+{
+    uint64_t longest_ms = TIMEOUTS_ELECTION_MS_DEFAULT;
+    for (unsigned idx = 0; sim->unequal != NULL && idx < sim->config.nodes; idx++) {
+        longest_ms = max_u64(longest_ms, sim->unequal->nodes[idx].election_ms);
+    }
+    return (unsigned)(longest_ms / TIMEOUTS_ELECTION_MS_DEFAULT);
 }
 
 unsigned sim_unequal_fault_factor(const struct sim *sim, unsigned kind)
