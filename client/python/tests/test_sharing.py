@@ -151,15 +151,64 @@ async def test_after_a_timeout_the_key_is_not_read_before_the_late_reply(node, c
 
 
 @crowded
-async def test_another_loop_closes_the_connection_of_a_late_reply_before_it_asks(node, client):
+async def test_another_loop_waits_for_a_late_reply_and_fails_no_other_call(node, client):
     other = await node.start(client, "held-other")
     with pytest.raises(UnknownError):
         await (await node.start(client, "held", deadline_ms=500))
-    await asyncio.to_thread(asyncio.run, client.renew("held", ttl_ms=TTL_MS))
-    with pytest.raises(BrokenPipeError):
-        node.grant("held", token=7)
-    with pytest.raises(UnknownError):
-        await other
+    with pytest.raises(UnavailableError):
+        await asyncio.to_thread(asyncio.run, client.renew("held", ttl_ms=TTL_MS, deadline_ms=300))
+    again = asyncio.create_task(asyncio.to_thread(asyncio.run, client.claim("held", ttl_ms=TTL_MS)))
+    node.grant("held", token=7)
+    assert (await again).token == 8
+    assert node.about("held") == [("claim", None), ("release", 7), ("claim", None)]
+    node.grant("held-other")
+    assert await other
+
+
+def test_another_loop_closes_the_connection_of_a_stopped_loop_before_it_asks(fake):
+    async def give_up():
+        others = [await node.start(client, key) for key in ("held-lone", "held-other")]
+        with pytest.raises(UnknownError):
+            await (await node.start(client, "held", deadline_ms=500))
+        return others
+
+    node, client = Held(fake), aio.Client(fake.path, owner="me", deadline_ms=LONG_MS)
+    with contextlib.closing(asyncio.new_event_loop()) as first:
+        lone, other = first.run_until_complete(give_up())
+        asyncio.run(client.renew("held", ttl_ms=TTL_MS))
+        with pytest.raises(BrokenPipeError):
+            node.grant("held", token=7)
+        node.grant("held-lone")
+        assert first.run_until_complete(lone)
+        with pytest.raises(UnknownError):
+            first.run_until_complete(other)
+        first.run_until_complete(client.close())
+
+
+def test_a_release_that_a_closed_loop_has_begun_holds_up_only_its_own_key(fake):
+    async def give_up():
+        others = [await node.start(client, key) for key in ("held-lone", "held-other")]
+        with pytest.raises(UnknownError):
+            await (await node.start(client, "held", deadline_ms=500))
+        peer, number = node.waiting.pop("held")  # So the release gets no answer either.
+        peer.grant(number, token=7)
+        node.grant("held-lone")
+        node.grant("held-other")
+        await asyncio.gather(*others)
+        await until(lambda: "held" in node.waiting)
+
+    async def go_on():
+        assert await client.claim("free", ttl_ms=TTL_MS, deadline_ms=2000)
+        with pytest.raises(UnavailableError):
+            await client.owner("held", deadline_ms=50)
+        await client.close()
+
+    node, client = Held(fake), aio.Client(fake.path, owner="me", deadline_ms=LONG_MS)
+    with contextlib.closing(asyncio.new_event_loop()) as first:
+        first.set_exception_handler(lambda *_: None)  # Its worker is destroyed while pending.
+        first.run_until_complete(give_up())
+    asyncio.run(go_on())
+    assert node.about("held") == [("claim", None), ("release", 7)]
 
 
 @crowded

@@ -45,3 +45,29 @@ def case_abandoned_in_a_stopped_loop(asking):
             told = run(client.owner("k"))
             first.run_until_complete(finish())
             check(bool(told) == bool(witness.owner_of("k")), f"the program was told {told}")
+
+
+@pytest.mark.parametrize("asking", ["other_loop", "same_loop"])
+def case_abandoned_in_a_running_loop(asking):
+    """A claim times out at a node that stalls for 2 s, and the program reads that key. The claims
+    that share its connection still get their outcomes. In the control, it reads in their loop."""
+    async def main():
+        async with tenure.aio.Client(node.socket_path, owner="me", deadline_ms=30_000) as client:
+            await client.count()
+            node.pause()
+            others = asyncio.gather(*(client.claim(f"other-{n}", ttl_ms=LONG_MS) for n in range(5)),
+                                    return_exceptions=True)
+            await asyncio.sleep(0)
+            with pytest.raises(tenure.UnknownError):
+                await client.claim("k", ttl_ms=LONG_MS, deadline_ms=300)
+            asyncio.get_running_loop().call_later(2, node.resume)
+            read = client.owner("k")
+            told = await (asyncio.to_thread(asyncio.run, read) if asking == "other_loop" else read)
+            return told, await others
+
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        told, ends = asyncio.run(main())
+        check(all(isinstance(end, tenure.Outcome) for end in ends), f"the others ended in {ends}")
+        with node.api() as witness:
+            check(bool(told) == bool(witness.owner_of("k")), f"the program was told {told}")

@@ -279,18 +279,32 @@ class Driver:
 
     async def _disarm(self, ended: Latch, until_ns: int) -> bool:
         """Runs in another event loop, whose next call could see this call's grant. The worker gets
-        a second at most, since its loop may not be running. After that it releases nothing, and a
-        local node gets the hang-up, so that it takes no grant back later."""
+        a second, since its loop may not be running. After that it releases nothing, and a local
+        node gets the hang-up, so that it takes no grant back later.
+
+        A hang-up fails every call on the connection. So while the worker's loop runs, the caller
+        waits for the reply instead, and fails alone if that takes until its deadline."""
         if not (self._is_disarmed or ended.is_stranded):
             at_ns = now_ns()
             await self._poll(ended, at_ns + min((until_ns - at_ns) // 2, _RELEASE_NS_MAX))
+        if not self._is_disarmed and self._unanswered_socket() is not None:
+            while ended.is_attended and not ended.is_open:
+                if (at_ns := now_ns()) >= until_ns:
+                    return False
+                await self._poll(ended, min(at_ns + _POLL_NS, until_ns))
         self._is_disarmed = True
-        connection = self._shared.connection if self._shared is not None else None
-        if connection is not None and not connection.is_remote and self._call.is_pending:
+        if (unanswered := self._unanswered_socket()) is not None:
             with sockets.ignoring_kernel_errors():
-                connection.socket.shutdown(socket.SHUT_RDWR)
+                unanswered.shutdown(socket.SHUT_RDWR)
         await self._poll(ended, min(self._release_expiry_ns, until_ns))
         return ended.is_open or self._release_expiry_ns <= until_ns
+
+    def _unanswered_socket(self) -> socket.socket | None:
+        """The shared socket on which a local node still owes this call its reply."""
+        connection = self._shared.connection if self._shared is not None else None
+        if connection is None or connection.is_remote or not self._call.is_pending:
+            return None
+        return connection.socket
 
     async def _poll(self, ended: Latch, until_ns: int) -> None:
         while not ended.is_open and (at_ns := now_ns()) < until_ns:

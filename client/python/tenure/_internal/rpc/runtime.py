@@ -86,6 +86,11 @@ class Latch:
         """The caller can wait for it: it is not stranded, and not of another event loop."""
         return not self.is_stranded
 
+    @property
+    def is_attended(self) -> bool:
+        """Its worker can go on now: it is not stranded, and its event loop is running."""
+        return not self.is_stranded
+
     def open(self) -> None:
         """It has happened."""
         raise NotImplementedError

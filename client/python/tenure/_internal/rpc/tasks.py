@@ -96,6 +96,11 @@ class _Latch(Latch):
     def is_in_reach(self) -> bool:
         return self._waiters.loop is not None and self._waiters.loop is _running_loop()
 
+    @property
+    def is_attended(self) -> bool:
+        loop = self._waiters.loop
+        return super().is_attended and loop is not None and loop.is_running()
+
     def open(self) -> None:
         self.is_open = True
         self._waiters.wake()

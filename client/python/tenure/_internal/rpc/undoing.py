@@ -4,10 +4,10 @@ A node holds an owner's next requests back until a closed connection is settled.
 connection gets no such help. So a worker follows the write to its end and releases what it was
 granted, and the client's next calls about those keys wait for that worker.
 
-A call from another event loop cannot wait for it, and a renewal must not wait for a node that may
-hang. At the network port they retire the write's channel instead, and wait until that is closed.
-Only they do, because a close holds up all calls of the client. A call from another loop also takes
-the write away from its worker, which could otherwise end a lease that this call has seen.
+A call from another event loop cannot rely on that worker, and a renewal must not wait for a node
+that may hang. At the network port they retire the write's channel instead, and wait until that is
+closed. Only they do, because a close holds up all calls of the client. A call from another loop
+also disarms a worker that does not end, which could otherwise end a lease that this call has seen.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Awaitable, Callable, Iterable, NamedTuple
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import RENEWALS, Call
 from tenure._internal.rpc.channels import may_shorten
+from tenure._internal.rpc.process import now_ns
 from tenure._internal.rpc.runtime import Latch, Runtime, Work, try_spawn
 
 
@@ -59,15 +60,17 @@ class Undoing:
         False if one of them lasts longer."""
         for ended, (write, retire, disarm) in list(self.writes.items()):
             is_over = ended.is_open or ended.is_stranded or not ended.is_ours
-            if is_over or request is None or _overlap(write, request):
+            is_near = request is None or _overlap(write, request)
+            if is_over or is_near:
                 if is_over or not ended.is_in_reach:
                     if retire is not None:
                         retire()
-                    if disarm and ended.is_ours and not ended.is_open:
-                        # A stranded write is forgotten below, so any call has to disarm it.
-                        is_at_risk = request and (is_over or request.owner in (None, write.owner))
-                        if is_at_risk and not await disarm(ended, until_ns):
-                            return False
+                    if disarm and request and ended.is_ours and not ended.is_open:
+                        if is_near and request.owner in (None, write.owner):
+                            if not await disarm(ended, until_ns):
+                                return False
+                        elif is_over and not await disarm(ended, now_ns()):
+                            continue  # The node may still do its release, so it is not forgotten.
                 elif not await ended.wait(until_ns):
                     return False
             if is_over:
