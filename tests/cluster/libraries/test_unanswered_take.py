@@ -1,0 +1,69 @@
+"""A holder takes its own key again at the network port, and never gets the reply. Only that reply
+would have said that somebody else had the key in between."""
+import contextlib
+import os
+import sys
+
+import pytest
+
+from harness import Cluster, check, wait_until
+from lost_history import TTL_MS, ask, tear_down
+from proxy import Proxy
+
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../../client/python"))
+
+import tenure  # noqa: E402 the path comes first
+
+UNANSWERED_MS = 2000
+
+
+class Link(Proxy):
+    """Leads to the network port of a cluster's only node."""
+
+    def __init__(self, cluster):
+        self.is_muted = False
+        super().__init__(cluster.nodes[0].api_port, lambda _: 0)
+        self.url = f"tenure://127.0.0.1:{self.port}?token_file={cluster.token_file()}"
+
+    @contextlib.contextmanager
+    def muted(self):
+        """Drops what the node sends, and at the end every connection."""
+        self.is_muted = True
+        yield
+        self.cut_from([0])
+        self.drop()
+        self.is_muted = False
+        self.heal()
+
+    def _send(self, end, data):
+        if not (self.is_muted and end.getsockname()[1] == self.port):
+            end.sendall(data)
+
+
+@pytest.mark.parametrize("history", ["torn_down", "unbroken"])
+def case_keeper_after_unanswered_take(history):
+    """Bob tears Alice's key down just before her take, and her keeper should report a loss. In the
+    control he does not, and it must report none."""
+    def has_settled():
+        return any(one.is_final or one.verdict.token > first for one in events)
+
+    events = []
+    with Cluster(1, with_api=True) as cluster, contextlib.closing(Link(cluster)) as link:
+        node, client = cluster.nodes[0], tenure.Client(link.url, owner="alice")
+        with client, tenure.Keeper(client, on_event=events.append) as keeper:
+            first = keeper.take("k", ttl_ms=TTL_MS).token
+            client.owner("k")  # The take needs an open connection.
+            with link.muted():
+                if history == "torn_down":
+                    tear_down(node, "k")
+                with pytest.raises(tenure.UnknownError):
+                    keeper.take("k", ttl_ms=TTL_MS, deadline_ms=UNANSWERED_MS)
+            wait_until(has_settled, "the keeper has learned what became of its lease")
+            is_lost = any(one.kind is tenure.EventKind.LOST for one in events)
+            if history == "unbroken":
+                token = ask(node, "owner", key="k")["leases"][0]["token"]
+                check(not is_lost and events[-1].verdict.token == token, f"{token}: {events}")
+    if history == "torn_down":
+        # A strict xfail mark would also hide a failure of the steps above.
+        check(not is_lost, "the limit is gone: expect the loss here, and correct the manuals")
+        pytest.xfail("STALE does not say whether the lease has had a break")
