@@ -1,5 +1,6 @@
 """A holder takes its own key again at the network port, and never gets the reply. Only that reply
 would have said that somebody else had the key in between."""
+import asyncio
 import contextlib
 import os
 import sys
@@ -13,6 +14,7 @@ from proxy import Proxy
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../../client/python"))
 
 import tenure  # noqa: E402 the path comes first
+from tenure.sandbox import AsyncPool, BackendError, Config, MemoryBackend  # noqa: E402
 
 UNANSWERED_MS = 2000
 
@@ -67,3 +69,48 @@ def case_keeper_after_unanswered_take(history):
         # A strict xfail mark would also hide a failure of the steps above.
         check(not is_lost, "the limit is gone: expect the loss here, and correct the manuals")
         pytest.xfail("STALE does not say whether the lease has had a break")
+
+
+class FlakyBackend(MemoryBackend):
+    fails_next_find = False
+
+    async def find(self, sandbox_id):
+        if self.fails_next_find:
+            self.fails_next_find = False
+            raise BackendError("the check has failed")
+        return await super().find(sandbox_id)
+
+
+@pytest.mark.parametrize("reply", ["lost", "delivered"])
+def case_pool_after_unanswered_take(reply):
+    """Another gateway destroys a warm sandbox just before a take. The next acquire must not fall
+    back on that sandbox when its health check fails. In the control, the take is answered."""
+    async def main():
+        backend = FlakyBackend()
+        config = Config(ttl_ms=TTL_MS, grace_ms=TTL_MS, reconcile_interval_ms=TTL_MS)
+        async with AsyncPool(backend, config, socket_path=link.url) as pool, \
+                AsyncPool(backend, config, socket_path=cluster.nodes[0].socket_path) as other:
+            first = await pool.acquire("alice", "thread")
+            await first.release()
+            keeper = pool._registry.keeper
+
+            async def take_after_destroy(key, **options):
+                del keeper.take
+                with link.muted() if reply == "lost" else contextlib.nullcontext():
+                    check(await other.destroy("alice", "thread"), "there was no sandbox")
+                    backend.fails_next_find = True
+                    with contextlib.suppress(tenure.UnknownError):
+                        return await keeper.take(key, **options, deadline_ms=UNANSWERED_MS)
+                raise tenure.UnknownError("the reply was lost")
+
+            keeper.take = take_after_destroy
+            for _ in range(3):  # One for the lost reply, and one for the failed check.
+                with contextlib.suppress(tenure.UnknownError, BackendError):
+                    second = await pool.acquire("alice", "thread")
+                    await second.release()
+                    return first.instance, second.instance
+            check(False, "the pool hands out no sandbox")
+
+    with Cluster(1, with_api=True) as cluster, contextlib.closing(Link(cluster)) as link:
+        destroyed, served = asyncio.run(main())
+        check(served.incarnation != destroyed.incarnation, f"{served} was destroyed")

@@ -34,6 +34,7 @@ class Entry:
 
     Attributes:
         is_verified: it was found fit for use, and the lease has been ours ever since.
+        has_open_take: a take of its lease got no grant, so a later ``held_before`` proves nothing.
         is_garbage: it will not be used again, so it need not wait for the idle timeout.
         is_orphan: it was adopted, and has had no turn here since.
         is_claim_due: a turn ended here while the lease was not ours. Its owner may have left the
@@ -45,6 +46,7 @@ class Entry:
 
     instance: Instance
     is_verified: bool = False
+    has_open_take: bool = False
     is_garbage: bool = False
     is_orphan: bool = False
     is_claim_due: bool = False
