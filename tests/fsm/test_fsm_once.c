@@ -417,12 +417,14 @@ UNIT_WITH(test_settle__in_the_entry_of_the_command, setup, teardown)
     assert_false(driver_owner(driver, "k", &view));
 }
 
-/* A recovery gives every lease a full TTL, which is no write of its holder. */
-UNIT_WITH(test_settle__a_recovery_is_no_write, setup, teardown)
+/* The lost entries may have had a renewal, so a lease that survives counts as written. */
+UNIT_WITH(test_settle__a_recovery_counts_as_a_write, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k");
     struct op recover = {.kind = OP_KIND_RECOVER, .identity = driver_identity(1, 2)};
     assert_int_equal(driver_run(driver, &recover).status, STATUS_OK);
-    assert_true(driver_settle(driver, driver->sequence).settled_ended);
+    assert_false(driver_settle(driver, driver->sequence).settled_ended);
+    struct lease_view view;
+    assert_true(driver_owner(driver, "k", &view));
 }
