@@ -16,6 +16,7 @@ enum effect {
 };
 
 static bool has_guard(const struct op *op);
+static bool has_live_lease(const struct fsm *fsm, const struct op *op);
 static unsigned effects_of(const struct op *op, const struct gated_command *gated);
 static bool find_last(const struct fsm *fsm, const struct op *op, const struct key_item *item,
                       struct tombstone_view *out_last);
@@ -77,7 +78,7 @@ enum gate_verdict reestablish_gate_check(const struct reestablish_gate *gate, co
         must_wait = must_wait ||
                     ((effects & EFFECT_GRANTS_UNGUARDED) != 0 && (effects & EFFECT_BREAKS) != 0);
     }
-    if (is_plain) {
+    if (is_plain || (must_wait && has_live_lease(fsm, op))) {
         make_plain(op, gated);
         return GATE_VERDICT_PLAIN;
     }
@@ -124,8 +125,8 @@ void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command
     if (result->kind != OP_KIND_RENEW || result->outcome_count != gated->key_count) {
         return; /* the whole command was refused */
     }
-    /* A resent command gets the result of an earlier attempt, which may have been plain. If that
-     * had only one key, its LAPSED is right. */
+    /* A resent command gets the result of an earlier attempt, which may have been plain. With
+     * one key LAPSED stays, since older routers turn a lone UNAVAILABLE into an error. */
     bool may_be_plain = gated->key_count > 1 && (gated->plain_keys != NULL ||
                                                  result->position.index <= gated->checked_index);
     gated->outcomes = xcalloc(gated->key_count, sizeof *gated->outcomes);
@@ -164,6 +165,18 @@ static bool has_guard(const struct op *op)
 {
     for (uint32_t i = 0; i < op->key_count; i++) {
         if (op->keys[i].has_if_token) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_live_lease(const struct fsm *fsm, const struct op *op)
+{
+    for (uint32_t i = 0; i < op->key_count; i++) {
+        struct lease_view lease;
+        if (fsm_query_owner(fsm, op->ns, op->keys[i].key, fsm_clock_ms(fsm), &lease) &&
+            slice_equal(lease.owner, op->owner)) {
             return true;
         }
     }

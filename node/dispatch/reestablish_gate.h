@@ -16,8 +16,9 @@
  * A plain renewal answers LAPSED for every absent key. For the command's other keys, the gate
  * changes that to UNAVAILABLE.
  *
- * The command must *wait* if both a grant to that owner and a write that may forbid it are under
- * way, since nobody knows yet how they end.
+ * If both a grant to that owner and a write that may forbid it are under way, nobody knows yet how
+ * they end. The command must then *wait*, unless it renews a live lease. That could lapse while the
+ * callers contend, so such a command is made plain too.
  *
  * A newer lease hides nothing if it *continues* the older one: it was granted to the holder of that
  * lease, or re-established under its guard. The gate remembers some of those. Forgetting one

@@ -61,6 +61,23 @@ UNIT(test_reestablish_gate__knows_each_write_under_way_while_it_grows)
     driver_destroy(driver);
 }
 
+UNIT(test_reestablish_gate__a_live_lease_never_waits)
+{
+    struct driver *driver = driver_create(NULL);
+    struct reestablish_gate gate;
+    reestablish_gate_init(&gate, 2);
+    struct ask ask = renewal;
+    ask.if_token = TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 100).token;
+    (void)propose_take(&gate, "A", "k");
+    (void)propose_take(&gate, "B", "k");
+    assert_int_equal(verdict_on(&gate, driver, &ask), GATE_VERDICT_PLAIN);
+    driver->clock_ms += 200;
+    (void)TAKE(driver, .owner = "B", .key = "other");
+    assert_int_equal(verdict_on(&gate, driver, &ask), GATE_VERDICT_WAIT);
+    reestablish_gate_deinit(&gate);
+    driver_destroy(driver);
+}
+
 /* Returns the first outcome of a resent command of so many keys, whose first attempt was plain. */
 static enum outcome_kind outcome_of_resent(uint32_t key_count)
 {

@@ -151,7 +151,8 @@ static bool check_guard(struct knowledge *known, const struct attempt *attempt)
                      (known->history & HISTORY_OTHER_OWNER),
                  "a hidden owner");
     if (kind == OUTCOME_KIND_LAPSED) {
-        search_require(known->history != 0 || is_forgotten, "guard: LAPSED has one of its reasons");
+        search_require(known->history != 0 || is_forgotten || known->has_grant_under_way,
+                       "guard: LAPSED has one of its reasons");
         return true;
     }
     if (known->has_grant_under_way) { /* it forbids nothing itself, and must hide nothing */
