@@ -91,7 +91,7 @@ static void set_write_ms(const struct sim_node *node, uint64_t ms)
 {
     uint64_t ns = ms * SIM_MS;
     fake_disk_set_timing(node->disk,
-                         &(struct fake_disk_timing){ns, ns, 5 * SIM_MS, 5 * SIM_MS, 0, 0});
+                         &(struct fake_disk_timing){ns, ns, 5 * SIM_MS, 5 * SIM_MS, 0, 0, false});
 }
 
 static void assert_stays_ready(const struct sim_node *node, bool ready, uint64_t ms)
