@@ -13,6 +13,7 @@ enum effect {
     EFFECT_GRANTS = 1 << 0,           /* The owner gets a new lease. */
     EFFECT_GRANTS_UNGUARDED = 1 << 1, /* The same, whoever has had the key before. */
     EFFECT_BREAKS = 1 << 2,           /* The owner's older leases must not be re-established. */
+    EFFECT_ANSWERS_PLAIN = 1 << 3,    /* A resent copy gets the result of a plain renewal. */
 };
 
 static bool has_guard(const struct op *op);
@@ -56,7 +57,7 @@ enum gate_verdict reestablish_gate_check(const struct reestablish_gate *gate, co
     if (!op->reestablish || !has_guard(op)) {
         return GATE_VERDICT_PASS;
     }
-    gated->checked_index = fsm_index(fsm);
+    gated->plain_index_max = fsm_index(fsm);
     gated->key_count = op->key_count;
     gated->keys = xcalloc(op->key_count, sizeof *gated->keys);
     uint64_t ns_hash = digest_slice(0, op->ns);
@@ -77,6 +78,9 @@ enum gate_verdict reestablish_gate_check(const struct reestablish_gate *gate, co
         is_plain = is_plain || is_refused;
         must_wait = must_wait ||
                     ((effects & EFFECT_GRANTS_UNGUARDED) != 0 && (effects & EFFECT_BREAKS) != 0);
+        if ((effects & EFFECT_ANSWERS_PLAIN) != 0) {
+            gated->plain_index_max = UINT64_MAX;
+        }
     }
     if (is_plain || (must_wait && has_live_lease(fsm, op))) {
         make_plain(op, gated);
@@ -127,8 +131,7 @@ void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command
     }
     /* A resent command gets the result of an earlier attempt, which may have been plain. With
      * one key LAPSED stays, since older routers turn a lone UNAVAILABLE into an error. */
-    bool may_be_plain = gated->key_count > 1 && (gated->plain_keys != NULL ||
-                                                 result->position.index <= gated->checked_index);
+    bool may_be_plain = gated->key_count > 1 && result->position.index <= gated->plain_index_max;
     gated->outcomes = xcalloc(gated->key_count, sizeof *gated->outcomes);
     for (uint32_t i = 0; i < gated->key_count; i++) {
         struct outcome outcome = result->outcomes[i];
@@ -196,6 +199,9 @@ static unsigned effects_of(const struct op *op, const struct gated_command *gate
     if (op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM || op->kind == OP_KIND_ACQUIRE) {
         return EFFECT_GRANTS | EFFECT_GRANTS_UNGUARDED | (op->destroy ? EFFECT_BREAKS : 0);
     }
+    if (gated->plain_keys != NULL) {
+        return EFFECT_GRANTS | EFFECT_ANSWERS_PLAIN;
+    }
     bool is_guarded = true;
     for (uint32_t i = 0; op->reestablish && i < op->key_count; i++) {
         is_guarded = is_guarded && op->keys[i].has_if_token;
@@ -252,6 +258,7 @@ static void make_plain(struct op *op, struct gated_command *gated)
             .if_token = op->keys[i].if_token,
         };
     }
+    gated->plain_index_max = UINT64_MAX;
     op->keys = gated->plain_keys;
     op->reestablish = false;
     op->permits = NULL;

@@ -70,9 +70,9 @@ struct gated_key {
 
 /* What the gate keeps about one proposal. It starts as all zeros, and owns its arrays. */
 struct gated_command {
-    uint64_t proposed;      /* the gate's `proposed`, with this command's writes */
-    uint64_t checked_index; /* the table's index at the check */
-    uint32_t key_count;     /* 0 unless the command is a guarded re-establishment */
+    uint64_t proposed;        /* the gate's `proposed`, with this command's writes */
+    uint64_t plain_index_max; /* A result up to this index may be that of a plain attempt. */
+    uint32_t key_count;       /* 0 unless the command is a guarded re-establishment */
     struct gated_key *keys;
     struct key_item *plain_keys; /* NULL unless the command was made plain */
     struct outcome *outcomes;

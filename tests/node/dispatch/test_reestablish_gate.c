@@ -107,6 +107,41 @@ UNIT(test_reestablish_gate__passes_on_an_earlier_lapsed_only_for_a_single_key)
     assert_int_equal(outcome_of_resent(2), OUTCOME_KIND_UNAVAILABLE);
 }
 
+UNIT(test_reestablish_gate__corrects_a_copy_that_is_resent_while_a_plain_attempt_is_under_way)
+{
+    struct driver *driver = driver_create(NULL);
+    struct reestablish_gate gate;
+    reestablish_gate_init(&gate, 2);
+    uint64_t token = TAKE(driver, .owner = "A", .key = "live").token;
+    const struct key_item items[] = {
+        {.key = slice_text("absent"), .has_if_token = true, .if_token = token},
+        {.key = slice_text("live"), .has_if_token = true, .if_token = token},
+    };
+    struct key_item unused;
+    struct op first = driver_op(OP_KIND_RENEW, &renewal, &unused);
+    first.keys = items;
+    first.key_count = 2;
+    struct op copy = first;
+    (void)propose_take(&gate, "A", "live");
+    struct gated_command rival = propose_take(&gate, "B", "live");
+    struct gated_command gated[2] = {0};
+    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &first, &gated[0]),
+                     GATE_VERDICT_PLAIN);
+    reestablish_gate_proposed(&gate, &first, &gated[0]);
+    reestablish_gate_applied(&gate, &rival);
+    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &copy, &gated[1]),
+                     GATE_VERDICT_PASS);
+    (void)driver_run(driver, &first);
+    struct result result = driver_repeat(driver, &copy, driver->sequence);
+    reestablish_gate_answer(&gate, &gated[1], &result);
+    assert_int_equal(result.outcomes[0].kind, OUTCOME_KIND_UNAVAILABLE);
+    assert_int_equal(result.outcomes[1].kind, OUTCOME_KIND_RENEWED);
+    gated_command_clear(&gated[0]);
+    gated_command_clear(&gated[1]);
+    reestablish_gate_deinit(&gate);
+    driver_destroy(driver);
+}
+
 /* Runs a renew_all as the leader does. `between`, unless NULL, is applied after its check. */
 static struct result renew_all(struct driver *driver, uint64_t version, const struct op *between)
 {
