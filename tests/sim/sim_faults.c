@@ -241,7 +241,7 @@ void sim_faults_look(struct sim *sim)
     }
     int leader = sim_leader(sim);
     uint64_t term = leader < 0 ? 0 : sim->nodes[leader].view.term;
-    if (term == 0 || term != sim->calm_term || !is_calm(sim) || sim_unequal_is_slow(sim)) {
+    if (term == 0 || term != sim->calm_term || !is_calm(sim) || sim_unequal_has_delays(sim)) {
         sim->disturbed_ns = sim->clock.now_ns;
         sim->calm_term = term;
     }

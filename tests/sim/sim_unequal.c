@@ -39,8 +39,9 @@ struct traits {
 struct sim_unequal {
     struct traits nodes[SIM_NODES_MAX];
     uint64_t factors_seed;
-    unsigned aimed_per_mille; /* of the messages of catch-ups */
-    uint64_t aimed_ns;        /* when the last fault was aimed */
+    unsigned aimed_per_mille;  /* of the messages of catch-ups */
+    uint64_t aimed_ns;         /* when the last fault was aimed */
+    uint64_t delayed_until_ns; /* when the last delayed frame arrives */
     bool is_slow;
 };
 
@@ -134,7 +135,16 @@ uint64_t sim_unequal_delay_ns(struct sim *sim, unsigned from, unsigned to, bool 
     }
     const struct traits *nodes = sim->unequal->nodes;
     unsigned longest_ms = nodes[from].send_ms + (bulk ? nodes[to].bulk_ms : 0);
-    return rng_below(&sim->rng, longest_ms * SIM_MS + 1);
+    uint64_t delay_ns = rng_below(&sim->rng, longest_ms * SIM_MS + 1);
+    sim->unequal->delayed_until_ns =
+        max_u64(sim->unequal->delayed_until_ns, sim->clock.now_ns + delay_ns);
+    return delay_ns;
+}
+
+bool sim_unequal_has_delays(const struct sim *sim)
+{
+    return sim->unequal != NULL &&
+           (sim->unequal->is_slow || sim->clock.now_ns < sim->unequal->delayed_until_ns);
 }
 
 unsigned sim_unequal_timeout_factor(const struct sim *sim)

@@ -29,6 +29,9 @@ uint64_t sim_unequal_turn_ns(const struct sim_node *node);
 /* Draws how much longer than usual a frame takes from node `from` to node `to`. */
 uint64_t sim_unequal_delay_ns(struct sim *sim, unsigned from, unsigned to, bool bulk);
 
+/* Returns true until the slow time is over, and the frames that it has delayed have arrived. */
+bool sim_unequal_has_delays(const struct sim *sim);
+
 /* Returns the longest `election` of any node, as a multiple of the default. After failed elections
  * a node waits up to eight times its `election` before it campaigns again. */
 unsigned sim_unequal_timeout_factor(const struct sim *sim);
