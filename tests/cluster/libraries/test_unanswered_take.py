@@ -114,3 +114,35 @@ def case_pool_after_unanswered_take(reply):
     with Cluster(1, with_api=True) as cluster, contextlib.closing(Link(cluster)) as link:
         destroyed, served = asyncio.run(main())
         check(served.incarnation != destroyed.incarnation, f"{served} was destroyed")
+
+
+@pytest.mark.parametrize("reply", ["lost", "delivered"])
+def case_running_turn_after_unanswered_take(reply):
+    """Another gateway destroys the sandbox of a running turn, just before the take of a second
+    turn. The first must not rely on the new lease. In the control, the take is answered."""
+    async def main():
+        backend = MemoryBackend()
+        config = Config(ttl_ms=TTL_MS, grace_ms=TTL_MS, reconcile_interval_ms=TTL_MS)
+        async with AsyncPool(backend, config, socket_path=link.url) as pool, \
+                AsyncPool(backend, config, socket_path=cluster.nodes[0].socket_path) as other:
+            first = await pool.acquire("alice", "thread")
+            keeper = pool._registry.keeper
+
+            async def take_after_destroy(key, **options):
+                del keeper.take
+                with link.muted() if reply == "lost" else contextlib.nullcontext():
+                    check(await other.destroy("alice", "thread"), "there was no sandbox")
+                    with contextlib.suppress(tenure.UnknownError):
+                        return await keeper.take(key, **options, deadline_ms=UNANSWERED_MS)
+                raise tenure.UnknownError("the reply was lost")
+
+            keeper.take = take_after_destroy
+            with contextlib.suppress(tenure.UnknownError):
+                await (await pool.acquire("alice", "thread")).release()
+            await asyncio.to_thread(wait_until, lambda: keeper.holds(first.id), "the new lease")
+            holds = first.holds()
+            await first.release()
+            return holds
+
+    with Cluster(1, with_api=True) as cluster, contextlib.closing(Link(cluster)) as link:
+        check(not asyncio.run(main()), "the turn holds a sandbox that was destroyed")
