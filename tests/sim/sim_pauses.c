@@ -9,8 +9,6 @@
 #define READY_AFTER_NS (3500 * SIM_MS)
 /* And the longest deadline of a call that was made before then. */
 #define SERVES_AFTER_NS (READY_AFTER_NS + 5000 * SIM_MS)
-/* What a leader appends in the watchdog's 2 s. */
-#define UNWRITTEN_MAX 3000u
 
 static void change(struct sim *sim)
 {
@@ -87,9 +85,12 @@ static void judge(struct sim *sim)
             sim_fail(sim, "node %u is not ready, though only the disks %x pause", i,
                      sim->pauses.disks);
         }
-        if (view.disk_stalled && view.last_index > view.stored_index + UNWRITTEN_MAX) {
+        /* Until the watchdog fires, a node that catches up may receive any number of entries. */
+        uint64_t *stalled_index = &sim->pauses.stalled_indexes[i];
+        if (view.disk_stalled && *stalled_index != 0 && view.last_index > *stalled_index) {
             sim_fail(sim, "node %u keeps ever more entries that it cannot write", i);
         }
+        *stalled_index = view.disk_stalled ? view.last_index : 0;
     }
 }
 

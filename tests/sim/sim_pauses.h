@@ -2,12 +2,14 @@
  *
  * In a run without other faults, this also judges who must serve. While a majority of the voters
  * has a disk, every node is ready and no call fails, the paused nodes' included. That holds from a
- * few seconds after a pause has begun or ended. No paused node keeps many unwritten entries. */
+ * few seconds after a pause has begun or ended. A node that knows of its pause takes no entries. */
 #ifndef TESTS_SIM_SIM_PAUSES_H_
 #define TESTS_SIM_SIM_PAUSES_H_
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#include "tests/sim/sim_network.h"
 
 struct sim;
 
@@ -17,7 +19,8 @@ struct sim_pauses {
     uint64_t changed_ns;
     uint64_t next_ns;
     uint64_t looked_ns;
-    uint64_t failed_calls; /* at the last look */
+    uint64_t failed_calls;                   /* at the last look */
+    uint64_t stalled_indexes[SIM_NODES_MAX]; /* each node's last index then, or 0 unless stalled */
 };
 
 void sim_pauses_begin(struct sim *sim);
