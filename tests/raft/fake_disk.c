@@ -264,7 +264,8 @@ static void stable_put(struct fake_disk *disk, const struct op_fake *op)
 {
     fake_disk_set_snapshot(disk, op->snapshot);
     raft_index index = op->snapshot->index;
-    if (op->trailing == 0) {
+    /* After a failed append, the log may end before the snapshot. A real start discards it then. */
+    if (op->trailing == 0 || index >= disk->first_index + disk->entry_count) {
         stable_drop_from(disk, 0);
         disk->first_index = index + 1;
     } else if (index > op->trailing) {
