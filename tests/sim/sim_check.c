@@ -25,6 +25,7 @@ struct key_history {
 struct entry_said {
     uint64_t digest;
     uint64_t changes;
+    bool has_changes; /* false while every node has reached this index by a load */
 };
 
 struct read_said {
@@ -88,16 +89,19 @@ void sim_check_applied(struct sim *sim, unsigned node, uint64_t index,
     uint64_t digest = fsm_digest(fsm);
     if (said->digest == 0) {
         said->digest = digest;
-        said->changes = changes == NULL ? 0 : hash_changes(changes);
         for (uint32_t i = 0; next && changes != NULL && i < changes_count(changes); i++) {
             struct change change = changes_get(changes, i);
             remember(sim, &change);
         }
     } else if (said->digest != digest) {
         sim_fail(sim, "P10: node %u differs at index %llu", node, (unsigned long long)index);
-    } else if (changes != NULL && said->changes != hash_changes(changes)) {
+    } else if (changes != NULL && said->has_changes && said->changes != hash_changes(changes)) {
         sim_fail(sim, "P10: node %u tells other changes of index %llu", node,
                  (unsigned long long)index);
+    }
+    if (changes != NULL && !said->has_changes) {
+        said->changes = hash_changes(changes);
+        said->has_changes = true;
     }
     if (next) {
         sim_queue_check_applied(sim, fsm, changes);
