@@ -44,7 +44,8 @@ struct guard_peer *guard_peer(struct guard *guard, raft_id id)
 }
 
 /* Returns true if an InstallSnapshot may be sent, and corrects its term (L5). Returns false if the
- * snapshot could not be read, or if the peer is being sent one or just was (L4). */
+ * snapshot could not be read, if the message is of an earlier term (L5), or if the peer is being
+ * sent one or just was (L4). */
 static bool guard_admit_snapshot(struct guard *guard, struct raft_message *message)
 {
     struct raft_install_snapshot *install = &message->install_snapshot;
@@ -53,6 +54,12 @@ static bool guard_admit_snapshot(struct guard *guard, struct raft_message *messa
         peer->snapshot_index = guard->loaded_wanted_index;
     }
     if (guard->loaded && guard->loaded_nothing) {
+        return false;
+    }
+    /* The snapshot may be newer than the message's term. The peer would ignore that transfer, and
+     * get no other until it has timed out. */
+    if (guard_has_workaround(guard, GUARD_WORKAROUND_L5) &&
+        install->term != guard_raft(guard)->current_term) {
         return false;
     }
     if (guard_has_workaround(guard, GUARD_WORKAROUND_L4)) {

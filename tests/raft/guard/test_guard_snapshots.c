@@ -314,6 +314,45 @@ UNIT(test_guard__newer_snapshot_is_sent_with_its_own_term_L5)
     assert_true(one_node_shows(newer_snapshot_has_the_old_term, NULL));
 }
 
+/* The leader loses its office while the snapshot is read for node 3, and is elected again. Returns
+ * the term of the first InstallSnapshot, less the leader's. */
+static int64_t term_of_late_snapshot(unsigned cures)
+{
+    struct one_node *node = leader_new(cures);
+    const struct fake_disk_timing slow = {.append_ns_min = NS_PER_MS,
+                                          .append_ns_max = NS_PER_MS,
+                                          .snapshot_ns_min = 3000 * NS_PER_MS,
+                                          .snapshot_ns_max = 3000 * NS_PER_MS,
+                                          .has_pool = true};
+    fake_disk_set_timing(node->disk, &slow);
+    for (unsigned step = 0; step < 40 && !fake_disk_is_reading_snapshot(node->disk); step++) {
+        lag(node);
+        one_node_run_ms(node, 5);
+    }
+    CHECK(fake_disk_is_reading_snapshot(node->disk));
+    while (raft_state(&node->raft) == RAFT_LEADER) {
+        one_node_run_ms(node, 10);
+    }
+    one_node_elect(node, 2);
+    struct raft_message sent = {0};
+    for (unsigned step = 0; step < 500 && sent.type != RAFT_INSTALL_SNAPSHOT; step++) {
+        unsigned since = node->sent_count;
+        lag(node);
+        one_node_run_ms(node, 20);
+        (void)one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, &sent);
+    }
+    CHECK(sent.type == RAFT_INSTALL_SNAPSHOT);
+    int64_t difference = (int64_t)sent.install_snapshot.term - (int64_t)node->raft.current_term;
+    one_node_destroy(node);
+    return difference;
+}
+
+UNIT(test_guard__no_snapshot_is_sent_in_an_earlier_term_L5)
+{
+    assert_true(term_of_late_snapshot(GUARD_WORKAROUNDS_ALL) == 0);
+    assert_true(term_of_late_snapshot(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L5) < 0);
+}
+
 /* Two configurations are committed by one message, and a snapshot is due. Whose configuration has
  * it? */
 static raft_index configuration_of_snapshot(unsigned cures)
