@@ -16,21 +16,21 @@
 static unsigned long long removed[2 * SEGMENTS];
 static atomic_uint removed_count;
 
-int unlinkat(int dir, const char *path, int flags)
+int unlinkat(int fd, const char *name, int flag)
 {
-    const char *slash = strrchr(path, '/');
+    const char *slash = strrchr(name, '/');
     unsigned long long first;
     unsigned long long last;
-    if (sscanf(slash != NULL ? slash + 1 : path, "%16llu-%16llu", &first, &last) == 2 &&
+    if (sscanf(slash != NULL ? slash + 1 : name, "%16llu-%16llu", &first, &last) == 2 &&
         removed_count < 2 * SEGMENTS) {
         removed[removed_count++] = first;
     }
-    return (int)syscall(SYS_unlinkat, dir, path, flags);
+    return (int)syscall(SYS_unlinkat, fd, name, flag);
 }
 
-int unlink(const char *path)
+int unlink(const char *name)
 {
-    return unlinkat(AT_FDCWD, path, 0);
+    return unlinkat(AT_FDCWD, name, 0);
 }
 
 /* Returns a running node with SEGMENTS closed segments behind that of entry 1. */
