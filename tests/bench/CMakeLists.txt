@@ -16,6 +16,12 @@ target_link_libraries(bench_threads PRIVATE node-embedded)
 set_target_properties(bench_load bench_sync bench_fsm bench_keeper bench_queue bench_clients
     bench_threads bench_slow_syncs PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+# It uses the shared library, so that LD_LIBRARY_PATH can give it that of another tree.
+add_executable(crowd_driver crowd/driver.c)
+target_include_directories(crowd_driver PRIVATE ${PROJECT_SOURCE_DIR}/client)
+target_link_libraries(crowd_driver PRIVATE tenure-shared Threads::Threads)
+set_target_properties(crowd_driver PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
 tenure_case(batches LONG 5)
 tenure_case(tls LONG 7)
 tenure_case(redis_rate LONG 7)

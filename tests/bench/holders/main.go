@@ -5,6 +5,7 @@
 //	holders etcd URL,URL,URL
 //	holders tenure|etcd NODE,... grants     the longest time without a grant: see grants.go
 //	holders etcd-leader URL,URL,URL     prints the number of the node that leads, from 0
+//	holders etcd-crowd URL,URL,URL      many callers through an outage: see crowd.go
 //	holders WORKLOAD CONNECTIONS SECONDS URL,...     bench_load for etcd: see load.go
 //	holders mutex WAITERS SECONDS URL,...            bench_queue for etcd: see mutex.go
 //
@@ -242,6 +243,9 @@ func main() {
 	switch os.Args[1] {
 	case "etcd":
 		dial = func(number int) (node, error) { return dialEtcd(nodes[number]) }
+	case "etcd-crowd":
+		playCrowd(nodes)
+		return
 	case "etcd-leader":
 		fmt.Println(etcdLeader(nodes))
 		return

@@ -1,0 +1,33 @@
+"""Guards the counts of the benchmark of crowds, with a short outage."""
+import pytest
+
+from crowd_cell import Cell, busiest_second, count_overtakers, missed_counts, play
+from crowd_sites import CLIENTS
+from harness import check
+
+
+@pytest.mark.own_core
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("client", CLIENTS)
+def case_crowd_comes_back(client):
+    said = []
+    for shape in ("distinct", "one_key"):
+        cell = Cell(client, shape, "resets", outage_s=4)
+        figures = play(cell)
+        check(not missed_counts(cell, figures), f"{shape}: {missed_counts(cell, figures)}")
+        said.append(f"{shape}: {figures['dials_per_s']} dials a second, "
+                    f"{figures['handshakes']} handshakes")
+    return "; ".join(said)
+
+
+@pytest.mark.pure
+@pytest.mark.quick
+def test_the_busiest_second_may_begin_at_any_sample():
+    assert busiest_second([(0, 0), (0.6, 5), (1.2, 60), (1.5, 110), (3, 111)]) == 105
+
+
+@pytest.mark.pure
+@pytest.mark.quick
+def test_only_a_later_group_overtakes():
+    assert count_overtakers([3, 0, 12, 10]) == 0
+    assert count_overtakers([0, 12, 25, 3, 10]) == 2

@@ -1,0 +1,132 @@
+#!/usr/bin/python3 -B
+"""How a program with many callers comes back from an outage: see crowd/README.md.
+
+  tests/bench/crowds.py                       every client, shape and fault of the table
+  tests/bench/crowds.py --clients c --shapes one_key --faults calm,drops
+  tests/bench/crowds.py --against DIR         in turns with the tree that is built in DIR/build/dev
+  tests/bench/crowds.py --busy 8 --jobs 2     beside eight processes that only compute
+  tests/bench/crowds.py --clients etcd,redis-py
+  tests/bench/crowds.py --shapes distinct --faults calm --callers 200 --round-trip 100
+  tests/bench/crowds.py --shapes own_keys --faults calm --callers 300
+  tests/bench/crowds.py --shapes distinct --faults killed,frozen --callers 1
+
+It needs root. It uses the build in TENURE_BUILD, with the targets tenured, tenure, virtual_hosts
+and crowd_driver, and else makes the debug build. The exit code is 1 if a client of this tree misses
+a bound. The bounds on times count only without --busy and --jobs, and need the fault `calm`.
+"""
+import argparse
+import contextlib
+import dataclasses
+import itertools
+import os
+import resource
+import subprocess
+import sys
+from concurrent.futures import ProcessPoolExecutor
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path += [os.path.join(HERE, name) for name in ("crowd", "../cluster/support", "../compat")]
+
+COLUMNS = ("lost", "unserved", "errors", "dials_per_s", "handshakes", "first_s", "last_s",
+           "gather_s", "overtakers", "writes_per_s")
+
+
+def names_of(*known):
+    def parse_names(text):
+        if unknown := set(text.split(",")) - set(known):
+            raise argparse.ArgumentTypeError(f"{min(unknown)} is none of {', '.join(known)}")
+        return text.split(",")
+    return parse_names
+
+
+def parse():
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    for option, default, others in (("clients", "c,threads,asyncio,node,go", "etcd,redis-py"),
+                                    ("shapes", "distinct,one_key", "own_keys"),
+                                    ("faults", "calm,killed,restart,drops,resets", "frozen")):
+        parser.add_argument(f"--{option}", type=names_of(*f"{default},{others}".split(",")),
+                            default=default, help=f"by default {default}; also {others}")
+    parser.add_argument("--callers", type=int, default=500, metavar="COUNT")
+    parser.add_argument("--round-trip", type=int, default=0, metavar="MS", help="to the servers")
+    parser.add_argument("--busy", type=int, default=0, metavar="COUNT")
+    parser.add_argument("--jobs", type=int, default=1, metavar="COUNT", help="cells at a time")
+    parser.add_argument("--against", metavar="DIR")
+    parser.add_argument("--etcd", metavar="PATH", help="the etcd to measure, not Debian 13's")
+    parser.add_argument("--redis", metavar="PATH", help="the same for redis-server")
+    return parser.parse_args()
+
+
+def makes_sense(cell):
+    """etcd's mutex needs a session for each waiter, redis-py's lock has no queue, and one Redis
+    has no other node."""
+    if cell.client == "redis-py" and cell.fault in ("killed", "frozen"):
+        return False
+    return cell.shape == "distinct" or cell.client not in ("etcd", "redis-py")
+
+
+def play_in(tree, cell):
+    """Returns the figures, or why there are none."""
+    from crowd_cell import play
+    os.environ["TENURE_HOLDERS_TREE"] = tree
+    try:
+        return play(cell)
+    except Exception as failure:
+        return repr(failure)
+
+
+@contextlib.contextmanager
+def computing(count):
+    processes = [subprocess.Popen(["sh", "-c", "while kill -0 $PPID; do :; done"])
+                 for _ in range(count)]
+    try:
+        yield
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
+
+
+def print_row(names, values):
+    print(*(f"{name:8}" for name in names),
+          *(f"{value:>{len(column)}{'.2f' if isinstance(value, float) else ''}}"
+            for column, value in zip(COLUMNS, values)), flush=True)
+
+
+def main():
+    options = parse()
+    os.environ["TENURE_BUILD"] = os.path.abspath(subprocess.check_output(
+        [os.path.join(HERE, "..", "ensure-built")], text=True).strip())
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    import peers
+    from crowd_cell import Cell, missed_counts, missed_times
+    from crowd_sites import CLIENTS
+    if set(options.clients) - set(CLIENTS):
+        peers.choose(options.etcd, options.redis)
+    cells = filter(makes_sense, (
+        Cell(*names, options.callers, options.round_trip)
+        for names in itertools.product(options.clients, options.shapes, options.faults)))
+    trees = ["", *([options.against] if options.against else [])]
+    plays = [(tree, cell) for cell in cells for tree in trees]
+    judges_times, results, missed = not options.busy and options.jobs == 1, {}, []
+    print_row(("client", "shape", "fault", "tree"), COLUMNS)
+    with computing(options.busy), ProcessPoolExecutor(options.jobs) as pool:
+        for (tree, cell), figures in zip(plays, pool.map(play_in, *zip(*plays))):
+            names = cell.client, cell.shape, cell.fault, "other" if tree else "this"
+            if isinstance(figures, str):
+                print_row((*names, figures), ())
+                missed += [] if tree else [(cell, "it did not end")]
+                continue
+            print_row(names, [figures.get(column, "") for column in COLUMNS])
+            if not tree and cell.client in CLIENTS:
+                results[cell] = figures
+                calm = judges_times and results.get(dataclasses.replace(cell, fault="calm"))
+                texts = missed_counts(cell, figures) + (missed_times(figures, calm) if calm else [])
+                missed += [(cell, text) for text in texts]
+    for cell, text in missed:
+        print(f"MISSED {cell.client} {cell.shape} {cell.fault}: {text}")
+    return int(bool(missed))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
