@@ -12,6 +12,7 @@ sys.path += [os.path.dirname(HERE), os.path.join(HERE, "..", "..", "holders")]
 import clients  # noqa: E402 the path comes first
 import peers  # noqa: E402
 from bed import python_libraries  # noqa: E402
+from harness import wait_until  # noqa: E402
 from holders_bed import HANG_S, HTTP_PORT, Bed  # noqa: E402
 from hosts import Network  # noqa: E402
 
@@ -50,6 +51,7 @@ class TenureSite(Bed):
 
     def start_again(self, host):
         self.nodes[host].start()
+        wait_until(self.nodes[host].status, "the node answers", HANG_S)
 
     def leave_alone(self, host):
         self.victim = self.nodes[host]
