@@ -75,8 +75,9 @@ UNIT(test_tenure_node__k12_a_failed_disk_ends_the_node_and_not_the_process)
     struct host_node *other = host_start(folder, "b", NULL);
     host_found(host);
     host_found(other);
-    host_take(host->client, "box", "one");
 
+    /* The take must be the first write to fail. So the node has no lease yet: with one it would
+     * write its clock unasked, and could end before the take comes. */
     pthread_t askers[HOST_ASKERS];
     host_ask(host, askers);
     break_files_below(host->data);
@@ -122,8 +123,7 @@ UNIT(test_tenure_node__clients_of_a_failed_node_do_not_wait_for_it)
     struct tenure_reply *reply = NULL;
     assert_int_equal(tenure_keeper_take(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    break_files_below(host->data);
-    assert_int_equal(tenure_take(host->client, &call, &reply, NULL), TENURE_ERROR_UNKNOWN);
+    break_files_below(host->data); /* While a lease lives, the leader writes its clock unasked. */
     assert_int_equal(host_wait_for_end(host), TENURE_NODE_END_FAILED);
 
     uint64_t began_ns = tenure_now_ns();
