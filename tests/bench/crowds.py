@@ -98,11 +98,10 @@ def main():
     os.environ["TENURE_BUILD"] = os.path.abspath(subprocess.check_output(
         [os.path.join(HERE, "..", "ensure-built")], text=True).strip())
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    import peers
     from crowd_cell import Cell, missed_counts, missed_times
-    from crowd_sites import CLIENTS
+    from crowd_sites import CLIENTS, prepare_peers
     if set(options.clients) - set(CLIENTS):
-        peers.choose(options.etcd, options.redis)
+        prepare_peers(options.etcd, options.redis)
     cells = filter(makes_sense, (
         Cell(*names, options.callers, options.round_trip)
         for names in itertools.product(options.clients, options.shapes, options.faults)))

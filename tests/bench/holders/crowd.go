@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,8 +17,30 @@ import (
 
 const crowdPause = 100 * time.Millisecond
 
-func callMutex(mutex *concurrency.Mutex, id string) {
-	for err := mutex.Lock(context.Background()); err != nil; err = mutex.Lock(context.Background()) {
+// A crowd has one session, and a new one when that has ended.
+type crowd struct {
+	client  *clientv3.Client
+	mu      sync.Mutex
+	session *concurrency.Session
+}
+
+func (c *crowd) liveSession() *concurrency.Session {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.session == nil || c.session.Ctx().Err() != nil {
+		c.session, _ = concurrency.NewSession(c.client, concurrency.WithTTL(sessionTTLS))
+	}
+	return c.session
+}
+
+func (c *crowd) call(id, key string) {
+	var mutex *concurrency.Mutex
+	for {
+		mutex = concurrency.NewMutex(c.liveSession(), "/"+key)
+		err := mutex.Lock(context.Background())
+		if err == nil {
+			break
+		}
 		fmt.Println("error", id, err)
 		time.Sleep(crowdPause)
 	}
@@ -31,13 +54,13 @@ func callMutex(mutex *concurrency.Mutex, id string) {
 func playCrowd(urls []string) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: urls, Logger: zap.NewNop()})
 	fail(err)
-	session, err := concurrency.NewSession(client, concurrency.WithTTL(sessionTTLS))
-	fail(err)
+	callers := &crowd{client: client}
+	session := callers.liveSession()
 	for orders := bufio.NewScanner(os.Stdin); orders.Scan(); {
 		var order, first, second string
 		fmt.Sscan(orders.Text(), &order, &first, &second)
 		if order != "keep" {
-			go callMutex(concurrency.NewMutex(session, "/"+second), first)
+			go callers.call(first, second)
 			continue
 		}
 		fail(concurrency.NewMutex(session, "/"+first).Lock(context.Background()))
