@@ -18,6 +18,7 @@
 struct generated_owner;
 struct pooled_conn;
 struct remote;
+struct remote_need;
 
 struct tenure_client {
     const struct io *io;
@@ -71,10 +72,17 @@ struct proto_request client_request(struct tenure_client *client, enum proto_met
 void client_add_permits(struct proto_request *request, const struct tenure_permit *permits,
                         size_t count, struct permit *room);
 
-/* Sends the request and waits for its reply, as the public calls do. Only `deadline_ms` and
- * `cancel_fd` of `timing` are used. */
+/* When a call began, and what ends it if no reply comes. */
+struct call_timing {
+    uint64_t deadline_ms; /* the timeout; 0 means the client's default */
+    int cancel_fd;        /* ends the call once it is readable; 0 if there is none */
+    uint64_t since_ns;    /* when the wait began that this request continues; 0 if there is none */
+};
+
+/* Sends a request of any method and waits for its reply, retrying until the deadline where that is
+ * safe. */
 enum tenure_error client_call(struct tenure_client *client, struct proto_request *request,
-                              const struct tenure_call *timing, struct tenure_reply **out_reply,
+                              struct call_timing timing, struct tenure_reply **out_reply,
                               struct tenure_failure *out_failure);
 
 /* Decodes the resume string of a watch or a description, which has two hexadecimal digits for each
@@ -86,10 +94,10 @@ enum tenure_error client_create_with(const struct io *io, const struct tenure_op
                                      struct tenure_client **out_client,
                                      struct tenure_failure *out_failure);
 
-/* Opens a connection, as io.connect() does. Only a client with a URL can spend time on that, which
- * `deadline_ns` and `cancel_fd` limit. */
-NODISCARD enum status client_connect(struct tenure_client *client, uint64_t deadline_ns,
-                                     int cancel_fd, int *out_conn);
+/* Opens a connection, as io.connect() does. Only a client with a URL can spend time on that, and
+ * uses `need`. */
+NODISCARD enum status client_connect(struct tenure_client *client, const struct remote_need *need,
+                                     int *out_conn);
 
 /* Fills *out_failure for a node that cannot be reached, naming the socket and what is wrong with
  * it. Returns the error that corresponds to `status`. */

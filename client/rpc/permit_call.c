@@ -33,6 +33,7 @@ struct queued_call {
     const struct tenure_permit_call *ask;
     struct proto_request request;
     uint64_t deadline_ms; /* how long each request may take beyond its wait */
+    uint64_t since_ns;    /* when the wait began */
     uint64_t end_ns;      /* when the wait ends */
     /* True while the caller may have a ticket that no request of this call will end. */
     bool may_have_ticket;
@@ -50,6 +51,7 @@ static enum tenure_error build_request(struct tenure_client *client, enum proto_
                                        const struct tenure_permit_call *ask,
                                        struct single_request *out_single,
                                        struct tenure_failure *out_failure);
+static struct call_timing timing_of(const struct tenure_call *call);
 static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_reply);
 static bool may_pass(const struct tenure_failure *failure);
 static bool pause_for(const struct queued_call *queued, uint64_t pause_ms);
@@ -75,6 +77,7 @@ enum tenure_error tenure_acquire(struct tenure_client *client, const struct tenu
     uint64_t now_ns = client->io->now(client->io->ctx);
     bool fits = ask->call.wait_ms < (UINT64_MAX - now_ns) / NS_PER_MS;
     queued.end_ns = fits ? now_ns + ms_to_ns(ask->call.wait_ms) : UINT64_MAX;
+    queued.since_ns = now_ns;
     queued.request = single.request;
     while (ask_in_queue(&queued, out_reply)) {
     }
@@ -153,7 +156,7 @@ enum tenure_error tenure_describe(struct tenure_client *client, const struct ten
     } else {
         single.request.from = call->after != NULL ? buf_slice(&from) : (struct slice){0};
         single.request.after = (struct slice){0};
-        error = client_call(client, &single.request, call, &reply, out_failure);
+        error = client_call(client, &single.request, timing_of(call), &reply, out_failure);
     }
     buf_deinit(&from);
     if (error == TENURE_ERROR_NONE) {
@@ -173,7 +176,7 @@ enum tenure_error tenure_why(struct tenure_client *client, const struct tenure_c
     single.request.why_token = single.request.why ? 0 : call->items[0].if_token;
     single.key.has_if_token = false;
     return error == TENURE_ERROR_NONE
-               ? client_call(client, &single.request, call, out_reply, out_failure)
+               ? client_call(client, &single.request, timing_of(call), out_reply, out_failure)
                : error;
 }
 
@@ -199,7 +202,7 @@ static enum tenure_error call_once(struct tenure_client *client, enum proto_meth
     struct single_request single;
     enum tenure_error error = build_request(client, method, ask, &single, out_failure);
     return error == TENURE_ERROR_NONE
-               ? client_call(client, &single.request, &ask->call, out_reply, out_failure)
+               ? client_call(client, &single.request, timing_of(&ask->call), out_reply, out_failure)
                : error;
 }
 
@@ -225,6 +228,11 @@ static enum tenure_error build_request(struct tenure_client *client, enum proto_
     return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
 }
 
+static struct call_timing timing_of(const struct tenure_call *call)
+{
+    return (struct call_timing){.deadline_ms = call->deadline_ms, .cancel_fd = call->cancel_fd};
+}
+
 /* Sends the next request of a wait. Returns true if another must follow. Otherwise the result is in
  * queued->failure, and in *out_reply if that has no error. */
 static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_reply)
@@ -236,12 +244,13 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
     struct proto_request request = queued->request;
     request.stay = left_ms > 2 * LAST_MS;
     request.wait_ms = request.stay ? min_u64(left_ms - LAST_MS, WAIT_MS_MAX) : left_ms;
-    const struct tenure_call timing = {
+    const struct call_timing timing = {
         .deadline_ms = min_u64(request.wait_ms + queued->deadline_ms, DEADLINE_MS_MAX),
-        .cancel_fd = queued->ask->call.cancel_fd};
+        .cancel_fd = queued->ask->call.cancel_fd,
+        .since_ns = queued->since_ns};
     struct tenure_reply *reply = NULL;
     enum tenure_error error =
-        client_call(queued->client, &request, &timing, &reply, &queued->failure);
+        client_call(queued->client, &request, timing, &reply, &queued->failure);
     if (error != TENURE_ERROR_NONE) {
         if (error == TENURE_ERROR_UNKNOWN) {
             queued->unknown = queued->failure;

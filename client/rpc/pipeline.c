@@ -294,13 +294,17 @@ static void exchange_calls(struct pipeline *pipeline)
 static uint64_t run_round(struct pipeline *pipeline)
 {
     enum status st = STATUS_OK;
-    struct pooled_use use = {.deadline_ns = UINT64_MAX};
+    /* A view's pipeline is that of a keeper, whose renewals wait for the releases in it too. */
+    enum search_lane lane =
+        pipeline->client->parent != NULL ? SEARCH_LANE_RENEWAL : SEARCH_LANE_CALL;
+    struct pooled_use use = {
+        .need = {.deadline_ns = UINT64_MAX, .rank.lane = lane, .takes_idle = true}};
     struct remote *remote = pipeline->client->remote;
     bool must_close = remote != NULL && remote_must_close(remote);
     for (size_t i = 0; i < pipeline->count; i++) {
         const struct flight *flight = &pipeline->flights[i];
         if (flight->action != RETRY_ACTION_FINISH) {
-            use.deadline_ns = min_u64(use.deadline_ns, flight->retry.deadline_ns);
+            use.need.deadline_ns = min_u64(use.need.deadline_ns, flight->retry.deadline_ns);
             use.closes_channel =
                 use.closes_channel ||
                 (must_close && remote_call_waits_for_close(remote, &flight->request));

@@ -3,7 +3,6 @@
 #include "client/rpc/pooled_conn.h"
 #include "client/rpc/base/process.h"
 #include "client/rpc/base/time_namespace.h"
-#include "client/rpc/remote/remote.h"
 #include "fsm/base/alloc.h"
 
 #include <stdlib.h>
@@ -13,7 +12,9 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
 static enum status pooled_conn_check(struct tenure_client *client, struct pooled_conn *pooled,
                                      const struct pooled_use *use);
 static struct pooled_conn *pooled_conn_create(void);
-static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled);
+static bool pooled_conn_adopt_idle(struct tenure_client *client, struct pooled_conn *pooled);
+static void pooled_conn_adopt(struct tenure_client *client, struct pooled_conn *pooled,
+                              _Atomic(struct pooled_conn *) *place);
 static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max);
 static bool pooled_conn_leave(_Atomic(struct pooled_conn *) *place, struct pooled_conn *pooled);
 static void pooled_conn_destroy(const struct io *io, struct pooled_conn *pooled);
@@ -25,8 +26,8 @@ enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled
     if (event == RETRY_EVENT_CONNECT_FAILED || !use->closes_channel) {
         return event;
     }
-    *out_status =
-        remote_close_channel(client->remote, pooled->conn, use->deadline_ns, use->cancel_fd);
+    *out_status = remote_close_channel(client->remote, pooled->conn, use->need.deadline_ns,
+                                       use->need.cancel_fd);
     return *out_status == STATUS_OK ? event : RETRY_EVENT_CONNECT_FAILED;
 }
 
@@ -34,11 +35,13 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
                                          const struct pooled_use *use, enum status *out_status)
 {
     const struct io *io = client->io;
-    bool fresh = use->fresh;
+    bool fresh = use->fresh && client->remote == NULL;
     if (pooled->conn < 0 && !fresh) {
-        pooled_conn_adopt_dedicated(client, pooled);
+        /* A view may have gained a connection since the call began, and opening a new one may be
+         * impossible. */
+        pooled_conn_adopt(client, pooled, &client->dedicated);
     }
-    if (pooled->conn >= 0) {
+    while (pooled->conn >= 0 || pooled_conn_adopt_idle(client, pooled)) {
         buf_clear(&pooled->in);
         enum status health = fresh ? STATUS_NOT_CONNECTED : pooled_conn_check(client, pooled, use);
         if (health == STATUS_OK) {
@@ -52,7 +55,7 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
         /* A restore may have changed it. */
         pooled->clock_offset_ns = time_namespace_offset_ns("self");
     }
-    enum status st = client_connect(client, use->deadline_ns, use->cancel_fd, &pooled->conn);
+    enum status st = client_connect(client, &use->need, &pooled->conn);
     if (st != STATUS_OK) {
         pooled->conn = -1;
         *out_status = st;
@@ -69,7 +72,7 @@ static enum status pooled_conn_check(struct tenure_client *client, struct pooled
                                      const struct pooled_use *use)
 {
     if (client->remote != NULL) {
-        return remote_reuse(client->remote, pooled->conn, use->deadline_ns, use->cancel_fd);
+        return remote_reuse(client->remote, pooled->conn, &use->need);
     }
     enum status st = client->io->receive(client->io->ctx, pooled->conn, &pooled->in, 0);
     return st == STATUS_DEADLINE ? STATUS_OK : STATUS_NOT_CONNECTED;
@@ -132,6 +135,9 @@ void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled
     if (client->parent != NULL && pooled_conn_leave(&client->dedicated, pooled)) {
         return;
     }
+    if (client->remote != NULL && pooled->conn >= 0 && remote_give(client->remote, pooled->conn)) {
+        pooled->conn = -1;
+    }
     struct tenure_client *root = client_root(client);
     if (pooled->bulk && pooled_conn_leave(&root->idle_bulk, pooled)) {
         return;
@@ -174,18 +180,27 @@ static struct pooled_conn *pooled_conn_create(void)
     return pooled;
 }
 
-/* If `client` is a view that keeps a connection to itself (client_init_view()), moves that
- * connection into `pooled`. The view may have gained it since the call began, and opening a new one
- * may be impossible. */
-static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled)
+/* Moves an idle connection of the pool into `pooled` if that saves a handshake. Returns false if
+ * it does not, or if there is none. */
+static bool pooled_conn_adopt_idle(struct tenure_client *client, struct pooled_conn *pooled)
 {
-    struct pooled_conn *dedicated = atomic_exchange(&client->dedicated, NULL);
-    if (dedicated != NULL) {
-        pooled->conn = dedicated->conn;
-        pooled->process = dedicated->process;
-        dedicated->conn = -1;
-        pooled_conn_destroy(client->io, dedicated);
+    for (size_t i = 0; client->remote != NULL && i < CLIENT_IDLE_MAX && pooled->conn < 0; i++) {
+        pooled_conn_adopt(client, pooled, &client_root(client)->idle[i]);
     }
+    return pooled->conn >= 0;
+}
+
+/* Moves the connection in the slot `place` into `pooled`, if this process has one there. */
+static void pooled_conn_adopt(struct tenure_client *client, struct pooled_conn *pooled,
+                              _Atomic(struct pooled_conn *) *place)
+{
+    struct pooled_conn *other = atomic_exchange(place, NULL);
+    if (other != NULL && other->process == process_stamp()) {
+        pooled->conn = other->conn;
+        pooled->process = other->process;
+        other->conn = -1;
+    }
+    pooled_conn_destroy(client->io, other);
 }
 
 static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max)

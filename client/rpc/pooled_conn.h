@@ -14,6 +14,7 @@
 #include "client/protocol/protocol.h"
 #include "client/rpc/base/retry.h"
 #include "client/rpc/client.h"
+#include "client/rpc/remote/remote.h"
 
 #define POOLED_CONN_BULK_KEYS_MIN 1024u
 
@@ -41,11 +42,10 @@ struct pooled_conn {
     struct proto_decoder *decoder;
 };
 
-/* What a caller wants of pooled_conn_connect(). Only a client with a URL uses more than `fresh`. */
+/* What a caller wants of pooled_conn_connect(). */
 struct pooled_use {
-    uint64_t deadline_ns;
-    int cancel_fd;
-    bool fresh;          /* the connection must be a new one */
+    struct remote_need need;
+    bool fresh; /* the connection must be a new one; a client with a URL knows that by itself */
     bool closes_channel; /* the client's old channel must be closed first (remote.h) */
 };
 
@@ -69,8 +69,8 @@ void pooled_conn_disconnect(const struct io *io, struct pooled_conn *pooled);
  * the number of keys in the call. Thread-safe. */
 struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_count);
 
-/* Gives `pooled` back to the pool. Frees it if it is not connected or the pool is full.
- * Thread-safe. */
+/* Gives `pooled` back to the pool, or its connection to a call that waits for one. Frees it if it
+ * is not connected or the pool is full. Thread-safe. */
 void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled);
 
 /* Moves the connection that `view` keeps to itself (see client_init_view()), if any, to `to`. If

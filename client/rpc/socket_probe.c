@@ -1,6 +1,7 @@
 /* A node answers `hello` without a commit. So a node with slow commits answers on the old
  * connection, and a paused node on none. In both cases the caller should go on waiting. */
 #include "client/rpc/socket_probe.h"
+#include "client/rpc/remote/remote.h"
 
 #include "fsm/base/units.h"
 
@@ -37,7 +38,8 @@ bool socket_probe_is_stuck(struct tenure_client *client, int conn, uint64_t unti
     while (answer == STATUS_DEADLINE && io->now(io->ctx) + LAG_NS < until_ns &&
            stays_silent(io, conn)) {
         if (other < 0) {
-            if (client_connect(client, io->now(io->ctx) + LAG_NS, 0, &other) != STATUS_OK) {
+            const struct remote_need need = {.deadline_ns = io->now(io->ctx) + LAG_NS};
+            if (client_connect(client, &need, &other) != STATUS_OK) {
                 other = -1;
                 continue;
             }

@@ -298,10 +298,12 @@ static void begin(struct tenure_watch *watch)
 static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
 {
     const struct io *io = watch->client->io;
+    const struct remote_need need = {
+        .deadline_ns = deadline_ns, .cancel_fd = watch->cancel_fd, .rank.lane = SEARCH_LANE_WAIT};
     enum status st = STATUS_OK;
     switch (watch->action) {
     case RETRY_ACTION_CONNECT:
-        st = client_connect(watch->client, deadline_ns, watch->cancel_fd, &watch->conn);
+        st = client_connect(watch->client, &need, &watch->conn);
         if (st != STATUS_OK) {
             watch->conn = -1;
             fail(watch, RETRY_EVENT_CONNECT_FAILED, st);

@@ -163,6 +163,11 @@ enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrup
     return dial->failure != STATUS_OK && !runs ? dial->failure : STATUS_NOT_CONNECTED;
 }
 
+unsigned dial_count(const struct dial *dial)
+{
+    return (unsigned)max_u64(dial->addresses, dial->nodes_begun) + dial->redials;
+}
+
 bool dial_was_wide(const struct dial *dial)
 {
     return dial->redials > REDIALS_NARROW;

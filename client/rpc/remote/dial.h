@@ -63,6 +63,10 @@ struct dial_result {
 NODISCARD enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrupt_fds[2],
                                struct dial_result *out_result);
 
+/* Returns how many connections the search has begun to open so far. A name that has no address
+ * counts as one. */
+unsigned dial_count(const struct dial *dial);
+
 /* Returns true if the search has dialled an address again more often than a narrow one may. */
 bool dial_was_wide(const struct dial *dial);
 

@@ -2,6 +2,7 @@
  * nodes are dialled outside the lock. */
 #include "client/rpc/remote/remote.h"
 
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -39,20 +40,37 @@
 #define RESTART_NS (2500 * NS_PER_MS)
 
 #define WHY_NO_OPENSSL "the process is exiting, and OpenSSL has ended before this call"
+#define WHY_QUEUED     "no answer yet to the connections that other calls are opening"
 #define RULE_DIRECTORY "must have absolute paths, since the working directory cannot be named"
 
 _Static_assert(REMOTE_WHY_LEN == DIAL_WHY_LEN, "a search's reason is kept whole");
 _Static_assert(REMOTE_WHY_LEN == CLIENT_LOGIN_WHY_LEN, "and so is a file's");
 
-static enum status search(struct remote *remote, const struct remote_link *silent,
-                          uint64_t deadline_ns, int cancel_fd, int *out_conn);
-static int take_spare(struct remote *remote);
+/* One thread's attempt to get a connection. */
+struct search {
+    struct remote *remote;
+    const struct remote_need *need;
+    /* The link that is to be replaced, or NULL. The search ends when that becomes readable, and its
+     * result is a spare. */
+    const struct remote_link *silent;
+    struct search_turn turn;
+    bool is_idle; /* `conn` has carried another call */
+    int conn;
+};
+
+static enum status run_search(struct search *search);
+static void on_search_ended(void *ctx);
+static enum status search_in_turn(struct search *search);
+static enum status search_nodes(struct search *search);
+static void accept_result(struct search *search, const struct dial_result *result);
+static void report_found(struct remote *remote);
+static int take_spare(struct remote *remote, enum search_lane lane);
 static uint64_t search_pause_ns(uint64_t trouble_ns);
 static uint64_t jitter_ns(uint64_t pause_ns);
 static bool make_absolute(char path[URL_PATH_LEN_MAX + 1]);
 static void shuffle_nodes(struct url *url);
 static bool refresh_login(struct remote *remote, uint64_t *out_files_hash);
-static struct dial *create_dial(struct remote *remote, bool needs_leader);
+static struct dial *create_dial(struct remote *remote, bool needs_leader, bool may_be_wide);
 static struct dial *unpark_dial(struct remote *remote);
 static void park_dial(struct remote *remote, struct dial **dial);
 static void pause_wide_searches(struct remote *remote, const struct dial *dial);
@@ -83,14 +101,14 @@ void remote_destroy(struct remote *remote)
     if (remote == NULL) {
         return;
     }
-    uint64_t deadline_ns = io_system()->now(NULL) + REMOTE_FAREWELL_NS;
+    const struct remote_need need = {.deadline_ns = io_system()->now(NULL) + REMOTE_FAREWELL_NS};
     int conn = -1;
-    if (remote_must_close(remote) && remote_connect(remote, deadline_ns, 0, &conn) == STATUS_OK) {
-        enum status st = remote_close_channel(remote, conn, deadline_ns, 0);
+    if (remote_must_close(remote) && remote_connect(remote, &need, &conn) == STATUS_OK) {
+        enum status st = remote_close_channel(remote, conn, need.deadline_ns, 0);
         (void)st; /* nobody is left to tell */
         remote_conn_destroy(remote_detach(remote, conn));
     }
-    for (conn = take_spare(remote); conn >= 0; conn = take_spare(remote)) {
+    while ((conn = take_spare(remote, SEARCH_LANE_RENEWAL)) >= 0) {
         remote_conn_destroy(remote_detach(remote, conn));
     }
     dial_destroy(remote->parked);
@@ -104,20 +122,26 @@ const struct io *remote_io(struct remote *remote)
     return &remote->io;
 }
 
-enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int cancel_fd,
-                           int *out_conn)
+enum status remote_connect(struct remote *remote, const struct remote_need *need, int *out_conn)
 {
-    for (int conn = take_spare(remote); conn >= 0; conn = take_spare(remote)) {
-        const struct remote_conn *spare = remote_link_of(remote, conn)->conn;
-        if (spare->process == process_stamp() &&
-            io_system()->now(NULL) < spare->heard_ns + PARKED_NS) {
-            *out_conn = conn;
+    for (;;) {
+        struct search search = {
+            .remote = remote, .need = need, .conn = take_spare(remote, need->rank.lane)};
+        bool is_spare = search.conn >= 0;
+        enum status st = is_spare ? STATUS_OK : run_search(&search);
+        if (st != STATUS_OK) {
+            return st == STATUS_DEADLINE ? STATUS_NOT_CONNECTED : st;
+        }
+        struct remote_link *link = remote_link_of(remote, search.conn);
+        bool is_old = is_spare && (link->conn->process != process_stamp() ||
+                                   io_system()->now(NULL) >= link->conn->heard_ns + PARKED_NS);
+        if (!is_old && (!search.is_idle || remote_reuse(remote, search.conn, need) == STATUS_OK)) {
+            link->rank = need->rank;
+            *out_conn = search.conn;
             return STATUS_OK;
         }
-        remote_conn_destroy(remote_detach(remote, conn));
+        remote_conn_destroy(remote_detach(remote, search.conn));
     }
-    enum status st = search(remote, NULL, deadline_ns, cancel_fd, out_conn);
-    return st == STATUS_DEADLINE ? STATUS_NOT_CONNECTED : st;
 }
 
 void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN])
@@ -187,6 +211,7 @@ void remote_lock(struct remote *remote)
         remote->process = process;
         remote->channel = (struct channel_state){0};
         remote->parked_ns = 0;
+        search_queue_init(&remote->queue);
     }
 }
 
@@ -229,6 +254,7 @@ void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart)
     remote->moved_ns = io_system()->now(NULL);
     if (epoch == remote->epoch) {
         remote->calm_ns = may_restart ? remote->moved_ns + RESTART_NS : 0;
+        search_queue_note_trouble(&remote->queue);
         remote->target_failed = true;
         remote->epoch++;
     }
@@ -241,6 +267,7 @@ void remote_suspect(struct remote *remote, uint64_t epoch)
     remote->moved_ns = io_system()->now(NULL);
     if (epoch == remote->epoch) {
         remote->calm_ns = 0;
+        search_queue_note_trouble(&remote->queue);
         remote->target_failed = true;
         remote->silent_epoch = epoch;
     }
@@ -274,7 +301,7 @@ bool remote_find_leader(struct remote *remote, const struct remote_link *link, u
     if (!searches || !client_tls_is_available() || !refresh_login(remote, &files_hash)) {
         return found;
     }
-    struct dial *dial = create_dial(remote, true);
+    struct dial *dial = create_dial(remote, true, true);
     struct dial_result result;
     enum status st = dial_run(dial, until_ns, (const int[2]){cancel_fd, link->conn->fd}, &result);
     found = st == STATUS_OK && strcmp(result.conn->node_id, link->conn->node_id) != 0;
@@ -285,7 +312,9 @@ bool remote_find_leader(struct remote *remote, const struct remote_link *link, u
     if (found) {
         remote->epoch++; /* behind a load balancer the address stays the same */
         adopt_node(remote, &result);
-        (void)add_link(remote, &result, true); /* and a new connection could reach the old node */
+        int spare = add_link(remote, &result, true); /* a new connection could reach the old node */
+        remote->links[spare]->rank = link->rank;
+        report_found(remote);
     } else if (st != STATUS_OK && st != STATUS_DEADLINE) {
         pause_wide_searches(remote, dial);
     }
@@ -298,20 +327,93 @@ bool remote_find_replacement(struct remote *remote, struct remote_link *link, ui
                              int cancel_fd)
 {
     uint64_t began_ns = io_system()->now(NULL);
-    int spare = -1;
+    const struct remote_need need = {
+        .deadline_ns = until_ns, .cancel_fd = cancel_fd, .rank = link->rank};
     remote_suspect(remote, link->epoch);
-    enum status st = search(remote, link, until_ns, cancel_fd, &spare);
+    enum status st = run_search(&(struct search){.remote = remote, .need = &need, .silent = link});
     if (st != STATUS_DEADLINE) {
         link->search_ns = began_ns + search_pause_ns(began_ns - link->silent_ns);
     }
     return st == STATUS_OK || st == STATUS_DENIED; /* the caller should hear of a revoked token */
 }
 
-/* Runs a search, or continues the parked one, and returns what dial_run() does. A search on behalf
- * of a `silent` link ends when that becomes readable, and its result is a spare. */
-static enum status search(struct remote *remote, const struct remote_link *silent,
-                          uint64_t deadline_ns, int cancel_fd, int *out_conn)
+/* Returns what dial_run() does. A thread leaves the queue also if it is cancelled. */
+static enum status run_search(struct search *search)
 {
+    if (search->remote->url.node_count == 0) {
+        return search_nodes(search); /* a unix socket needs no handshake */
+    }
+    search->turn = (struct search_turn){
+        .rank = search->need->rank,
+        .takes_idle = search->need->takes_idle,
+        .silent_epoch = search->silent != NULL ? search->silent->epoch : 0,
+    };
+    enum status st = STATUS_OK;
+    pthread_cleanup_push(on_search_ended, search);
+    st = search_in_turn(search);
+    pthread_cleanup_pop(1);
+    return st;
+}
+
+static void on_search_ended(void *ctx)
+{
+    struct search *search = ctx;
+    struct remote *remote = search->remote;
+    remote_lock(remote);
+    bool is_unused = search->turn.state == SEARCH_TURN_GIVEN && !search->is_idle;
+    search_queue_leave(&remote->queue, &search->turn, io_system()->now(NULL));
+    remote_unlock();
+    if (is_unused) {
+        remote_conn_destroy(remote_detach(remote, search->turn.conn));
+    }
+}
+
+/* Waits for a turn, and searches. A caller that finds no node while others wait tries again from
+ * its place in the queue: they would overtake it during a pause of its own. */
+static enum status search_in_turn(struct search *search)
+{
+    struct remote *remote = search->remote;
+    struct search_turn *turn = &search->turn;
+    const int interrupt_fds[2] = {search->need->cancel_fd,
+                                  search->silent != NULL ? search->silent->conn->fd : 0};
+    remote_lock(remote);
+    search_queue_join(&remote->queue, turn, io_system()->now(NULL));
+    remote_unlock();
+    while (search_queue_await(&remote->queue, turn, search->need->deadline_ns, interrupt_fds) ==
+           SEARCH_TURN_SEARCHING) {
+        enum status st = search_nodes(search);
+        uint64_t now_ns = io_system()->now(NULL);
+        remote_lock(remote);
+        bool stays = st == STATUS_NOT_CONNECTED && now_ns < search->need->deadline_ns &&
+                     search_queue_has_waiters(&remote->queue, turn->rank.lane);
+        if (stays) {
+            search_queue_leave(&remote->queue, turn, now_ns);
+            search_queue_join(&remote->queue, turn, now_ns);
+        }
+        remote_unlock();
+        if (!stays) {
+            return st;
+        }
+    }
+    if (turn->state == SEARCH_TURN_GIVEN) {
+        search->conn = turn->conn;
+        search->is_idle = true;
+        return STATUS_OK;
+    }
+    remote_lock(remote);
+    if (turn->state == SEARCH_TURN_OUT && remote->why[0] == '\0') {
+        memcpy(remote->why, WHY_QUEUED, sizeof WHY_QUEUED);
+    }
+    remote_unlock();
+    return turn->state == SEARCH_TURN_ANSWERED ? turn->status : STATUS_DEADLINE;
+}
+
+/* Runs a search, or continues the parked one. Of a lane's searches only one may be wide. */
+static enum status search_nodes(struct search *search)
+{
+    struct remote *remote = search->remote;
+    const struct remote_link *silent = search->silent;
+    uint64_t deadline_ns = search->need->deadline_ns;
     if (remote->url.node_count > 0 && !client_tls_is_available()) {
         remote_set_why(remote, WHY_NO_OPENSSL);
         return STATUS_HINDERED;
@@ -321,10 +423,11 @@ static enum status search(struct remote *remote, const struct remote_link *silen
     if (dial == NULL && !refresh_login(remote, &files_hash)) {
         return STATUS_INVALID;
     }
-    dial = dial != NULL ? dial : create_dial(remote, false);
+    dial = dial != NULL ? dial : create_dial(remote, false, search->turn.is_alone);
+    unsigned dialled = dial_count(dial);
     struct dial_result result;
-    int silent_fd = silent != NULL ? silent->conn->fd : 0;
-    enum status st = dial_run(dial, deadline_ns, (const int[2]){cancel_fd, silent_fd}, &result);
+    const int interrupt_fds[2] = {search->need->cancel_fd, silent != NULL ? silent->conn->fd : 0};
+    enum status st = dial_run(dial, deadline_ns, interrupt_fds, &result);
     uint64_t now_ns = io_system()->now(NULL);
     bool may_continue = st == STATUS_DEADLINE && (silent == NULL || now_ns >= deadline_ns);
     uint64_t new_hash = 0;
@@ -338,14 +441,17 @@ static enum status search(struct remote *remote, const struct remote_link *silen
     }
     uint64_t pause_ns = remote->crowded_ns > remote->failed_ns ? SEARCH_PAUSE_NS_MAX : 0;
     if (st == STATUS_OK) {
-        if (remote->epoch == (silent != NULL ? silent->epoch : remote->silent_epoch)) {
-            remote->epoch++; /* behind a load balancer the address stays the same */
-        }
-        adopt_node(remote, &result);
-        *out_conn = add_link(remote, &result, silent != NULL);
+        accept_result(search, &result);
     } else if (st != STATUS_DEADLINE || now_ns >= remote->failed_ns + FAILURE_NS + pause_ns) {
         dial_explain(dial, remote->why);
         remote->failed_ns = st != STATUS_DEADLINE ? now_ns : 0;
+    }
+    if (st == STATUS_OK && result.conn->has_leader) {
+        report_found(remote);
+    } else if (st == STATUS_DENIED || st == STATUS_INCOMPATIBLE) {
+        search_queue_note_refusal(&remote->queue, &search->turn, st);
+    } else {
+        search_queue_note_failure(&remote->queue, &search->turn, dial_count(dial) - dialled);
     }
     if (may_continue) {
         park_dial(remote, &dial);
@@ -355,14 +461,52 @@ static enum status search(struct remote *remote, const struct remote_link *silen
     return st;
 }
 
-/* Returns the number of a spare link, which is then the caller's, or -1. */
-static int take_spare(struct remote *remote)
+/* Enters the result of a search into the table. If another search has found a good node meanwhile,
+ * the client stays with that, since each move retires all its connections. The caller of this
+ * function and the next holds the lock. */
+static void accept_result(struct search *search, const struct dial_result *result)
+{
+    struct remote *remote = search->remote;
+    const struct remote_link *silent = search->silent;
+    bool leaves_silent = remote->epoch == (silent != NULL ? silent->epoch : remote->silent_epoch);
+    if (leaves_silent) {
+        remote->epoch++; /* behind a load balancer the address stays the same */
+    }
+    bool is_overtaken = search->turn.state == SEARCH_TURN_SEARCHING &&
+                        search->turn.state_ns < remote->queue.found_ns &&
+                        result->files_hash == remote->login->files_hash;
+    if (leaves_silent || !is_overtaken || remote->target_failed || remote->leaderless_ns != 0) {
+        adopt_node(remote, result);
+    }
+    search->conn = add_link(remote, result, silent != NULL);
+    remote->links[search->conn]->rank = search->need->rank;
+}
+
+/* Tells the queue that the client has a new connection to a node with a leader. */
+static void report_found(struct remote *remote)
+{
+    struct search_find find = {.epoch = remote->epoch, .round_trip_ns = UINT64_MAX};
+    for (unsigned i = 0; i < remote->link_cap; i++) {
+        const struct remote_link *link = remote->links[i];
+        if (link != NULL && link->epoch == remote->epoch) {
+            find.round_trip_ns = min_u64(find.round_trip_ns, link->login_ns);
+            find.conn_count++;
+        }
+    }
+    search_queue_note_found(&remote->queue, &find, io_system()->now(NULL));
+}
+
+/* Returns the number of a spare link, which is then the caller's, or -1. A renewal's spare is not
+ * for other lanes. */
+static int take_spare(struct remote *remote, enum search_lane lane)
 {
     int conn = -1;
     remote_lock(remote);
     for (unsigned i = 0; i < remote->link_cap && conn < 0; i++) {
-        if (remote->links[i] != NULL && remote->links[i]->is_spare) {
-            remote->links[i]->is_spare = false;
+        struct remote_link *link = remote->links[i];
+        if (link != NULL && link->is_spare &&
+            (lane == SEARCH_LANE_RENEWAL || link->rank.lane != SEARCH_LANE_RENEWAL)) {
+            link->is_spare = false;
             conn = (int)i;
         }
     }
@@ -446,7 +590,7 @@ static bool refresh_login(struct remote *remote, uint64_t *out_files_hash)
 
 /* The first search also looks up the names that it may not need. Their addresses are then known if
  * the name server is down when the client's node fails. */
-static struct dial *create_dial(struct remote *remote, bool needs_leader)
+static struct dial *create_dial(struct remote *remote, bool needs_leader, bool may_be_wide)
 {
     uint64_t now_ns = io_system()->now(NULL);
     remote_lock(remote);
@@ -455,7 +599,7 @@ static struct dial *create_dial(struct remote *remote, bool needs_leader)
         .login = remote->login,
         .last = remote->target,
         .avoids_last = remote->target_failed || needs_leader,
-        .is_wide = now_ns >= remote->wide_ns,
+        .is_wide = may_be_wide && now_ns >= remote->wide_ns,
         .is_failover = remote->moved_ns != 0 && now_ns < remote->moved_ns + FAILOVER_NS,
         .calm_ns = remote->calm_ns,
         .needs_leader = needs_leader,
@@ -561,6 +705,7 @@ static int add_link(struct remote *remote, const struct dial_result *result, boo
         .conn = conn,
         .epoch = remote->epoch,
         .files_hash = result->files_hash,
+        .login_ns = conn->hello.round_trip_ns,
         .round_trip_ns = conn->hello.round_trip_ns,
         .leaderless_ns = conn->has_leader ? 0 : conn->heard_ns,
         .is_spare = is_spare,

@@ -12,6 +12,7 @@
 #include "client/protocol/protocol.h"
 #include "client/rpc/base/io.h"
 #include "client/rpc/base/retry.h"
+#include "client/rpc/remote/search_queue.h"
 
 #define REMOTE_WHY_LEN 256u
 
@@ -33,10 +34,18 @@ void remote_destroy(struct remote *remote);
 /* Returns the io for the connections. Its `connect` is NULL: use remote_connect(). */
 const struct io *remote_io(struct remote *remote);
 
-/* Opens a connection to the client's node, or else to another. Returns OK, a status of dial_run()
- * other than DEADLINE, INVALID if the token file cannot be used, or HINDERED if OpenSSL cannot.
- * remote_explain() then says why. */
-NODISCARD enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int cancel_fd,
+/* Who needs a connection, and for how long it can wait. */
+struct remote_need {
+    uint64_t deadline_ns;
+    int cancel_fd;
+    struct search_rank rank;
+    bool takes_idle; /* true if a connection that has carried calls will do */
+};
+
+/* Opens a connection to the client's node, or else to another, once it is the caller's turn
+ * (search_queue.h). Returns OK, a status of dial_run() other than DEADLINE, INVALID if the token
+ * file cannot be used, or HINDERED if OpenSSL cannot. remote_explain() then says why. */
+NODISCARD enum status remote_connect(struct remote *remote, const struct remote_need *need,
                                      int *out_conn);
 void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN]);
 
@@ -44,8 +53,11 @@ void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN]);
  * that node or another has answered. Returns OK; DEADLINE if none has, and the connection should be
  * kept for later; or NOT_CONNECTED if it is broken, or the client has moved on from its node or
  * token, or should look for a node that has a leader. */
-NODISCARD enum status remote_reuse(struct remote *remote, int conn, uint64_t deadline_ns,
-                                   int cancel_fd);
+NODISCARD enum status remote_reuse(struct remote *remote, int conn, const struct remote_need *need);
+
+/* Gives an idle connection to a thread that waits in remote_connect(). Returns false, and leaves it
+ * with the caller, if there is none or the connection is in doubt. */
+bool remote_give(struct remote *remote, int conn);
 
 /* Tells the client that a reply on `conn` is overdue. Unless the node answers its probes, the next
  * wait on `conn` searches for another node at once. */
@@ -70,6 +82,9 @@ struct remote_call {
 /* Starts a call, and lets `retry` repeat the request after a lost reply if that is safe. */
 void remote_call_begin(struct remote *remote, struct remote_call *call,
                        const struct proto_request *request, struct retry *retry);
+
+/* Returns the lane in which the request waits for a connection. */
+enum search_lane remote_call_lane(const struct proto_request *request);
 
 /* Returns true if remote_close_channel() must succeed before the request's next attempt. */
 bool remote_call_waits_for_close(struct remote *remote, const struct proto_request *request);

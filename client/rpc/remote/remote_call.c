@@ -21,6 +21,13 @@ void remote_call_begin(struct remote *remote, struct remote_call *call,
     retry->read_only = retry->read_only || (is_network(remote) && is_repeatable(request));
 }
 
+enum search_lane remote_call_lane(const struct proto_request *request)
+{
+    return is_renewal(request)    ? SEARCH_LANE_RENEWAL
+           : request->wait_ms > 0 ? SEARCH_LANE_WAIT
+                                  : SEARCH_LANE_CALL;
+}
+
 bool remote_call_waits_for_close(struct remote *remote, const struct proto_request *request)
 {
     if (is_renewal(request)) {

@@ -9,16 +9,18 @@
 /* How long a node may have no leader before the client looks for another. */
 #define REMOTE_LEADERLESS_NS NS_PER_S
 
-/* An open connection. Only its user touches it. */
+/* An open connection. Only its user changes it. */
 struct remote_link {
     struct remote_conn *conn;
-    uint64_t epoch;         /* remote.epoch when it was opened */
-    uint64_t files_hash;    /* of the login with which it was opened */
-    uint64_t round_trip_ns; /* of its quickest `hello`, since the login may have met a pause */
-    uint64_t sent_ns;       /* when its user last sent something */
-    uint64_t leaderless_ns; /* since when its node has had no leader; 0 if it has one */
-    uint64_t silent_ns;     /* since when its node has counted as silent; 0 if it answers */
-    uint64_t search_ns;     /* when to search for another node, while this one is silent */
+    uint64_t epoch;          /* remote.epoch when it was opened */
+    uint64_t files_hash;     /* of the login with which it was opened */
+    uint64_t login_ns;       /* the round trip of its login */
+    uint64_t round_trip_ns;  /* of its quickest `hello`, since the login may have met a pause */
+    uint64_t sent_ns;        /* when its user last sent something */
+    uint64_t leaderless_ns;  /* since when its node has had no leader; 0 if it has one */
+    uint64_t silent_ns;      /* since when its node has counted as silent; 0 if it answers */
+    uint64_t search_ns;      /* when to search for another node, while this one is silent */
+    struct search_rank rank; /* of its user, or of the one for whom a spare was opened */
     bool is_spare;  /* it has no user yet, and waits for remote_connect(); the lock guards this */
     bool has_calls; /* it serves calls, and not a watch */
     /* The node of this watch has answered again that it has no leader. A watch searches only on
@@ -55,6 +57,7 @@ struct remote {
     uint64_t crowded_since_ns;
     uint64_t crowded_ns;
 
+    struct search_queue queue;
     struct dial *parked; /* a search for the next remote_connect() to continue, or NULL */
     uint64_t parked_ns;
 
@@ -66,7 +69,8 @@ struct remote {
 
 /* --- remote.c */
 
-/* Take and release FORK_LOCK_REMOTE. A forked child's first lock drops its parent's channels. */
+/* Take and release FORK_LOCK_REMOTE. A forked child's first lock drops its parent's channels, and
+ * its threads from the queue. */
 void remote_lock(struct remote *remote);
 void remote_unlock(void);
 
@@ -90,8 +94,8 @@ void remote_suspect(struct remote *remote, uint64_t epoch);
 /* Returns false if the client has moved on from an idle link, or should look for a leader. */
 bool remote_is_current(struct remote *remote, const struct remote_link *link);
 
-/* For a silent link: returns true if a new connection has been answered, which the next
- * remote_connect() returns. It stops as remote_find_leader() does. */
+/* For a silent link: returns true if a new connection has been answered. If this thread has opened
+ * that, the next remote_connect() returns it. It stops as remote_find_leader() does. */
 bool remote_find_replacement(struct remote *remote, struct remote_link *link, uint64_t until_ns,
                              int cancel_fd);
 

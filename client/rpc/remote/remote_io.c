@@ -64,10 +64,11 @@ enum io_event remote_await(struct remote *remote, struct remote_link *link,
     return IO_EVENT_READABLE;
 }
 
-enum status remote_reuse(struct remote *remote, int conn, uint64_t deadline_ns, int cancel_fd)
+enum status remote_reuse(struct remote *remote, int conn, const struct remote_need *need)
 {
     struct remote_link *link = remote_link_of(remote, conn);
     struct remote_conn *stream = link->conn;
+    link->rank = need->rank;
     while (read_link(remote, link)) {
         remote_conn_discard(stream); /* the replies to calls that have timed out */
     }
@@ -82,8 +83,8 @@ enum status remote_reuse(struct remote *remote, int conn, uint64_t deadline_ns, 
             note_silence(link);
         }
         while (stream->hello.sent_ns != 0 && stream->why_broken == NULL) {
-            enum io_event event =
-                remote_await(remote, link, REMOTE_AWAITED_HELLO, deadline_ns, cancel_fd);
+            enum io_event event = remote_await(remote, link, REMOTE_AWAITED_HELLO,
+                                               need->deadline_ns, need->cancel_fd);
             if (event != IO_EVENT_READABLE) {
                 note_silence(link);
                 return STATUS_DEADLINE;
@@ -94,6 +95,17 @@ enum status remote_reuse(struct remote *remote, int conn, uint64_t deadline_ns, 
     remote_conn_discard(stream);
     return stream->why_broken == NULL && remote_is_current(remote, link) ? STATUS_OK
                                                                          : STATUS_NOT_CONNECTED;
+}
+
+bool remote_give(struct remote *remote, int conn)
+{
+    remote_lock(remote);
+    const struct remote_link *link = remote->links[conn];
+    bool is_sound = link->epoch == remote->epoch && remote->silent_epoch != remote->epoch &&
+                    link->silent_ns == 0 && link->conn->process == remote->process;
+    bool given = is_sound && search_queue_give(&remote->queue, conn, io_system()->now(NULL));
+    remote_unlock();
+    return given;
 }
 
 void remote_note_overdue(struct remote *remote, int conn)

@@ -1,0 +1,304 @@
+/* Whoever changes the queue hands out the turns that are due, and wakes their threads. Only the
+ * first thread of a lane watches the time for the end of a pause. */
+#include "client/rpc/remote/search_queue.h"
+
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+
+#include "client/net/fork_lock.h"
+#include "client/rpc/base/io.h"
+#include "fsm/base/alloc.h"
+#include "fsm/base/units.h"
+
+/* How many searches of a lane run at once while nodes answer. A handshake keeps a processor busy
+ * for about HANDSHAKE_NS, so one more fits for each such time in the round trip. */
+#define RUNNING_MIN  4u
+#define RUNNING_MAX  256u
+#define HANDSHAKE_NS (NS_PER_MS / 2)
+
+/* If no search of a lane has begun for this long, one more may. */
+#define HUNG_NS (500 * NS_PER_MS)
+
+/* The pause for each failed dial grows by a step with each. So a lane dials about 25 times in the
+ * first second of an outage and 10 times in a later one, however many addresses the URL has. */
+#define DIAL_PAUSE_NS_STEP (4 * NS_PER_MS)
+#define DIAL_PAUSE_NS_MAX  (100 * NS_PER_MS)
+#define PAUSE_NS_MAX       NS_PER_S
+
+/* How long waits and watches let a renewal's search run alone after the client's node has failed. A
+ * handshake takes about that long on a starved machine. */
+#define YIELD_NS (1500 * NS_PER_MS)
+
+/* With this many connections, and two more for each HANDSHAKE_NS in the round trip, each idle one
+ * that a lane gets puts off its next search. The limit lets a busy client still grow to a
+ * connection for each caller. */
+#define AMPLE_CONN_COUNT   48u
+#define GIVEN_PAUSE_NS     (3 * NS_PER_MS)
+#define GIVEN_PAUSE_NS_MAX (33 * NS_PER_MS)
+
+#define BELL_USERS_MAX 16u
+#define NO_BELL_NS     (20 * NS_PER_MS) /* the sleep of a thread that cannot open an eventfd */
+
+/* An eventfd that is written once. A thread needs one since it also polls other descriptors.
+ * Neighbours in a lane share one, or a crowd would use up the process's open files. Those that it
+ * wakes in vain are near the front then, and get one each. */
+struct search_bell {
+    int fd; /* -1 if the process is out of descriptors */
+    unsigned user_count;
+    bool is_shared; /* more threads may use it */
+};
+
+static void dispatch(struct search_queue *queue, uint64_t now_ns);
+static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane);
+static struct search_turn *turn_of(struct list *link);
+static void end_wait(struct search_turn *turn, enum search_turn_state state);
+static void take_bell(struct search_queue *queue, struct search_turn *turn, bool may_share);
+static void ring_bell(struct search_turn *turn);
+static void drop_bell(struct search_turn *turn);
+
+void search_queue_init(struct search_queue *queue)
+{
+    *queue = (struct search_queue){0};
+    for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
+        list_init(&queue->lanes[i].waiting);
+    }
+}
+
+void search_queue_join(struct search_queue *queue, struct search_turn *turn, uint64_t now_ns)
+{
+    CHECK(turn->state == SEARCH_TURN_OUT);
+    struct list *waiting = &queue->lanes[turn->rank.lane].waiting;
+    struct list *before = waiting->prev;
+    while (before != waiting && turn_of(before)->rank.since_ns > turn->rank.since_ns) {
+        before = before->prev;
+    }
+    list_init(&turn->link);
+    list_prepend(before, &turn->link);
+    turn->state = SEARCH_TURN_WAITING;
+    turn->state_ns = now_ns;
+    dispatch(queue, now_ns);
+}
+
+enum search_turn_state search_queue_await(struct search_queue *queue, struct search_turn *turn,
+                                          uint64_t deadline_ns, const int interrupt_fds[2])
+{
+    struct pollfd files[3] = {{.events = POLLIN}, {.events = POLLIN}, {.events = POLLIN}};
+    for (unsigned i = 0; i < 2; i++) {
+        files[i].fd = interrupt_fds[i] > 0 ? interrupt_fds[i] : -1;
+    }
+    fork_lock_take(FORK_LOCK_REMOTE);
+    for (bool is_first_sleep = true; turn->state == SEARCH_TURN_WAITING; is_first_sleep = false) {
+        take_bell(queue, turn, is_first_sleep);
+        bool is_first = queue->lanes[turn->rank.lane].waiting.next == &turn->link;
+        turn->wake_ns = is_first ? turn_due_ns(queue, turn->rank.lane) : UINT64_MAX;
+        files[2].fd = turn->bell->fd;
+        if (files[2].fd < 0) {
+            turn->wake_ns = min_u64(turn->wake_ns, io_system()->now(NULL) + NO_BELL_NS);
+        }
+        uint64_t until_ns = min_u64(turn->wake_ns, deadline_ns);
+        fork_lock_release(FORK_LOCK_REMOTE);
+        (void)io_system_poll(files, 3, until_ns);
+        fork_lock_take(FORK_LOCK_REMOTE);
+        drop_bell(turn);
+        uint64_t now_ns = io_system()->now(NULL);
+        bool gives_up = files[0].revents != 0 || files[1].revents != 0 || now_ns >= deadline_ns;
+        if (gives_up && turn->state != SEARCH_TURN_GIVEN) {
+            search_queue_leave(queue, turn, now_ns);
+        } else {
+            dispatch(queue, now_ns);
+        }
+    }
+    enum search_turn_state state = turn->state;
+    fork_lock_release(FORK_LOCK_REMOTE);
+    return state;
+}
+
+void search_queue_leave(struct search_queue *queue, struct search_turn *turn, uint64_t now_ns)
+{
+    if (turn->state == SEARCH_TURN_WAITING) {
+        list_remove(&turn->link);
+    } else if (turn->state == SEARCH_TURN_SEARCHING) {
+        CHECK(queue->lanes[turn->rank.lane].running > 0);
+        queue->lanes[turn->rank.lane].running--;
+    }
+    drop_bell(turn);
+    turn->state = SEARCH_TURN_OUT;
+    dispatch(queue, now_ns);
+}
+
+bool search_queue_has_waiters(const struct search_queue *queue, enum search_lane lane)
+{
+    return !list_empty(&queue->lanes[lane].waiting);
+}
+
+bool search_queue_give(struct search_queue *queue, int conn, uint64_t now_ns)
+{
+    for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
+        struct search_queue_lane *lane = &queue->lanes[i];
+        for (struct list *link = lane->waiting.next; link != &lane->waiting; link = link->next) {
+            struct search_turn *turn = turn_of(link);
+            if (turn->takes_idle) {
+                turn->conn = conn;
+                end_wait(turn, SEARCH_TURN_GIVEN);
+                lane->given++;
+                dispatch(queue, now_ns);
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+void search_queue_note_found(struct search_queue *queue, const struct search_find *find,
+                             uint64_t now_ns)
+{
+    queue->found_ns = now_ns;
+    queue->round_trip_ns = find->round_trip_ns;
+    queue->conn_count = find->conn_count;
+    for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
+        struct search_queue_lane *lane = &queue->lanes[i];
+        lane->failed_dials = 0;
+        lane->paused_ns = 0;
+        struct list *link = NULL;
+        struct list *after = NULL;
+        LIST_FOR_EACH(link, after, &lane->waiting)
+        {
+            struct search_turn *turn = turn_of(link);
+            if (turn->silent_epoch != 0 && turn->silent_epoch != find->epoch) {
+                turn->status = STATUS_OK;
+                end_wait(turn, SEARCH_TURN_ANSWERED);
+            }
+        }
+    }
+    dispatch(queue, now_ns);
+}
+
+void search_queue_note_failure(struct search_queue *queue, const struct search_turn *turn,
+                               unsigned dial_count)
+{
+    if (turn->state_ns < queue->found_ns) {
+        return; /* another search has done better meanwhile */
+    }
+    struct search_queue_lane *lane = &queue->lanes[turn->rank.lane];
+    lane->failed_dials += dial_count;
+    uint64_t each_ns = min_u64(lane->failed_dials * DIAL_PAUSE_NS_STEP, DIAL_PAUSE_NS_MAX);
+    uint64_t end_ns = max_u64(lane->paused_ns, turn->state_ns) + dial_count * each_ns;
+    lane->paused_ns = min_u64(end_ns, lane->begun_ns + PAUSE_NS_MAX);
+}
+
+void search_queue_note_refusal(struct search_queue *queue, const struct search_turn *turn,
+                               enum status status)
+{
+    for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
+        struct list *link = NULL;
+        struct list *after = NULL;
+        LIST_FOR_EACH(link, after, &queue->lanes[i].waiting)
+        {
+            struct search_turn *other = turn_of(link);
+            if (other->state_ns <= turn->state_ns) {
+                other->status = status;
+                end_wait(other, SEARCH_TURN_ANSWERED);
+            }
+        }
+    }
+}
+
+void search_queue_note_trouble(struct search_queue *queue)
+{
+    queue->round_trip_ns = 0;
+    queue->conn_count = 0;
+}
+
+/* Hands out the turns that are due. Wakes a lane's first thread if it would sleep past the next. */
+static void dispatch(struct search_queue *queue, uint64_t now_ns)
+{
+    for (enum search_lane i = 0; i < SEARCH_LANE_COUNT; i++) {
+        struct search_queue_lane *lane = &queue->lanes[i];
+        while (!list_empty(&lane->waiting)) {
+            struct search_turn *first = turn_of(lane->waiting.next);
+            uint64_t due_ns = turn_due_ns(queue, i);
+            if (now_ns < due_ns) {
+                if (first->wake_ns > due_ns) {
+                    ring_bell(first);
+                }
+                break;
+            }
+            first->state_ns = now_ns;
+            first->is_alone = lane->running == 0;
+            end_wait(first, SEARCH_TURN_SEARCHING);
+            lane->running++;
+            lane->begun_ns = now_ns;
+            lane->given /= 2;
+        }
+    }
+}
+
+/* Returns when the next search of a lane may begin, unless something happens before. */
+static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane)
+{
+    const struct search_queue_lane *own = &queue->lanes[lane];
+    const struct search_queue_lane *renewals = &queue->lanes[SEARCH_LANE_RENEWAL];
+    uint64_t distance = queue->round_trip_ns / HANDSHAKE_NS;
+    uint64_t running_max = own->failed_dials > 0 ? 1 : min_u64(RUNNING_MIN + distance, RUNNING_MAX);
+    uint64_t due_ns = own->paused_ns;
+    if (own->running >= running_max) {
+        due_ns = max_u64(due_ns, own->begun_ns + HUNG_NS);
+    }
+    if (queue->conn_count >= AMPLE_CONN_COUNT + 2 * distance) {
+        uint64_t pause_ns = min_u64(own->given * GIVEN_PAUSE_NS, GIVEN_PAUSE_NS_MAX);
+        due_ns = max_u64(due_ns, own->begun_ns + pause_ns);
+    }
+    if (lane == SEARCH_LANE_WAIT && queue->round_trip_ns == 0 && renewals->running > 0) {
+        due_ns = max_u64(due_ns, renewals->begun_ns + YIELD_NS);
+    }
+    return due_ns;
+}
+
+static struct search_turn *turn_of(struct list *link)
+{
+    return CONTAINER_OF(link, struct search_turn, link);
+}
+
+static void end_wait(struct search_turn *turn, enum search_turn_state state)
+{
+    list_remove(&turn->link);
+    turn->state = state;
+    ring_bell(turn);
+}
+
+static void take_bell(struct search_queue *queue, struct search_turn *turn, bool may_share)
+{
+    bool is_first = turn->link.prev == &queue->lanes[turn->rank.lane].waiting;
+    struct search_bell *bell = may_share && !is_first ? turn_of(turn->link.prev)->bell : NULL;
+    if (bell == NULL || !bell->is_shared || bell->user_count == BELL_USERS_MAX) {
+        bell = xmalloc(sizeof *bell);
+        *bell = (struct search_bell){.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
+                                     .is_shared = may_share && !is_first};
+        if (bell->fd >= 0) {
+            io_system_adopt(bell->fd); /* so that a forked child closes it */
+        }
+    }
+    bell->user_count++;
+    turn->bell = bell;
+}
+
+static void ring_bell(struct search_turn *turn)
+{
+    if (turn->bell != NULL && turn->bell->fd >= 0) {
+        turn->bell->is_shared = false;
+        (void)eventfd_write(turn->bell->fd, 1);
+    }
+}
+
+static void drop_bell(struct search_turn *turn)
+{
+    struct search_bell *bell = turn->bell;
+    turn->bell = NULL;
+    if (bell != NULL && --bell->user_count == 0) {
+        if (bell->fd >= 0) {
+            io_system()->close(NULL, bell->fd, true);
+        }
+        free(bell);
+    }
+}

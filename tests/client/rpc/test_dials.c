@@ -1,0 +1,232 @@
+/* How often a crowd of threads dials a port that never logs anybody in. The port is this program's
+ * own, and either closes each connection or leaves it unanswered. */
+#include "client/net/token_file.h"
+#include "client/rpc/client.h"
+#include "client/rpc/remote/remote_internal.h"
+#include "tests/unit.h"
+
+#include <arpa/inet.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define CROWD      100u
+#define PATIENT_MS 60000u
+
+static struct bed {
+    int listener;
+    int token_fd;
+    int cancel_fd;
+    struct tenure_client *client;
+    uint64_t deadline_ms; /* of the threads' calls */
+    uint64_t began_ns;
+    pthread_t threads[CROWD];
+    unsigned thread_count;
+    unsigned dial_count;
+} bed;
+
+static int set_up(void **state)
+{
+    (void)state;
+    bed = (struct bed){.listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0),
+                       .token_fd = memfd_create("token", 0),
+                       .cancel_fd = eventfd(0, 0),
+                       .deadline_ms = PATIENT_MS,
+                       .began_ns = tenure_now_ns()};
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof address;
+    assert_int_equal(bind(bed.listener, (struct sockaddr *)&address, len), 0);
+    assert_int_equal(listen(bed.listener, 4096), 0);
+    assert_int_equal(getsockname(bed.listener, (struct sockaddr *)&address, &len), 0);
+    int digit_count = (int)(TOKEN_FILE_TOKEN_LEN - strlen(TOKEN_FILE_PREFIX));
+    assert_true(dprintf(bed.token_fd, "%s%0*d", TOKEN_FILE_PREFIX, digit_count, 0) > 0);
+    char url[128];
+    (void)snprintf(url, sizeof url, "tenure://127.0.0.1:%u?token_file=/proc/self/fd/%d",
+                   (unsigned)ntohs(address.sin_port), bed.token_fd);
+    const struct tenure_options options = {.socket = url};
+    assert_int_equal(tenure_client_create(&options, &bed.client, NULL), TENURE_ERROR_NONE);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    assert_int_equal(eventfd_write(bed.cancel_fd, 1), 0);
+    for (unsigned i = 0; i < bed.thread_count; i++) {
+        assert_int_equal(pthread_join(bed.threads[i], NULL), 0);
+    }
+    const struct search_queue *queue = &bed.client->remote->queue;
+    for (enum search_lane lane = 0; lane < SEARCH_LANE_COUNT; lane++) {
+        assert_int_equal(queue->lanes[lane].running, 0);
+        assert_false(search_queue_has_waiters(queue, lane));
+    }
+    tenure_client_destroy(bed.client);
+    return close(bed.listener) | close(bed.token_fd) | close(bed.cancel_fd);
+}
+
+static bool is_readable(int fd, int wait_ms)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, wait_ms) == 1;
+}
+
+static void *call_until_cancelled(void *ctx)
+{
+    const struct tenure_item item = {.key = "k"};
+    const struct tenure_call call = {.ttl_ms = 1000,
+                                     .deadline_ms = bed.deadline_ms,
+                                     .cancel_fd = bed.cancel_fd,
+                                     .items = &item,
+                                     .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    while (!is_readable(bed.cancel_fd, 0)) {
+        CHECK((ctx != NULL ? tenure_renew : tenure_claim)(bed.client, &call, &reply, NULL) ==
+              TENURE_ERROR_UNAVAILABLE);
+    }
+    return NULL;
+}
+
+static void start_threads(unsigned count, bool renews)
+{
+    for (unsigned i = 0; i < count; i++) {
+        pthread_t *thread = &bed.threads[bed.thread_count++];
+        assert_int_equal(pthread_create(thread, NULL, call_until_cancelled, renews ? &bed : NULL),
+                         0);
+    }
+}
+
+/* Counts the connections that have come, and closes them. */
+static void close_dials(void)
+{
+    for (int fd = 0; (fd = accept(bed.listener, NULL, NULL)) >= 0; bed.dial_count++) {
+        assert_int_equal(close(fd), 0);
+    }
+}
+
+static uint64_t elapsed_ms(void)
+{
+    return ns_to_ms_floor(tenure_now_ns() - bed.began_ns);
+}
+
+/* Closes each connection, at once or else only at the end, and checks the rate of dials. */
+static void expect_few_dials(bool closes_at_once)
+{
+    assert_true(is_readable(bed.listener, PATIENT_MS));
+    for (uint64_t end_ms = elapsed_ms() + 300; elapsed_ms() < end_ms;) {
+        (void)poll(NULL, 0, 1);
+        if (closes_at_once) {
+            close_dials();
+        }
+    }
+    close_dials();
+    assert_in_range(bed.dial_count, 1, elapsed_ms() / 10);
+}
+
+/* Returns how many threads of a lane search or wait. */
+static unsigned count_in_lane(enum search_lane lane)
+{
+    struct remote *remote = bed.client->remote;
+    remote_lock(remote);
+    const struct list *waiting = &remote->queue.lanes[lane].waiting;
+    unsigned count = remote->queue.lanes[lane].running;
+    for (const struct list *link = waiting->next; link != waiting; link = link->next) {
+        count++;
+    }
+    remote_unlock();
+    return count;
+}
+
+static void await_lane(enum search_lane lane, unsigned count)
+{
+    while (count_in_lane(lane) != count) {
+        assert_true(elapsed_ms() < PATIENT_MS);
+        (void)poll(NULL, 0, 1);
+    }
+}
+
+UNIT_WITH(test_dials__are_few_while_connections_are_closed, set_up, tear_down)
+{
+    start_threads(CROWD, false);
+    expect_few_dials(true);
+}
+
+UNIT_WITH(test_dials__are_few_while_nothing_answers, set_up, tear_down)
+{
+    start_threads(CROWD, false);
+    expect_few_dials(false);
+}
+
+UNIT_WITH(test_dials__are_few_for_short_deadlines, set_up, tear_down)
+{
+    bed.deadline_ms = 20;
+    start_threads(CROWD, false);
+    expect_few_dials(false);
+}
+
+UNIT_WITH(test_dials__are_few_for_a_crowd_of_renewals, set_up, tear_down)
+{
+    start_threads(CROWD, true);
+    expect_few_dials(true);
+}
+
+UNIT_WITH(test_dials__a_renewal_does_not_wait_behind_a_crowd, set_up, tear_down)
+{
+    start_threads(CROWD - 1, false);
+    await_lane(SEARCH_LANE_CALL, CROWD - 1);
+    start_threads(1, true);
+    await_lane(SEARCH_LANE_RENEWAL, 1);
+    remote_lock(bed.client->remote);
+    unsigned running = bed.client->remote->queue.lanes[SEARCH_LANE_RENEWAL].running;
+    remote_unlock();
+    assert_int_equal(running, 1);
+}
+
+UNIT_WITH(test_dials__a_watch_does_not_dial_beside_a_renewal, set_up, tear_down)
+{
+    start_threads(1, true);
+    assert_true(is_readable(bed.listener, PATIENT_MS));
+    int renewal = accept(bed.listener, NULL, NULL);
+    struct tenure_watch *watch = NULL;
+    const struct tenure_change *change = NULL;
+    assert_int_equal(tenure_watch_create(bed.client, NULL, &watch, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_watch_next(watch, 50, &change, NULL), TENURE_ERROR_UNAVAILABLE);
+    tenure_watch_destroy(watch);
+    close_dials();
+    assert_int_equal(close(renewal), 0);
+    assert_in_range(bed.dial_count, 0, elapsed_ms() / 1500 * CROWD); /* it yields for that long */
+}
+
+/* The sanitizers do not follow a cancellation, nor a fork beside threads. */
+#if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
+
+UNIT_WITH(test_dials__cancelled_threads_leave_the_queue, set_up, tear_down)
+{
+    start_threads(CROWD, false);
+    await_lane(SEARCH_LANE_CALL, CROWD);
+    for (unsigned i = 0; i < CROWD; i++) {
+        assert_int_equal(pthread_cancel(bed.threads[i]), 0);
+    }
+    await_lane(SEARCH_LANE_CALL, 0);
+}
+
+UNIT_WITH(test_dials__a_child_does_not_wait_for_its_parents_threads, set_up, tear_down)
+{
+    start_threads(CROWD, false);
+    await_lane(SEARCH_LANE_CALL, CROWD);
+    pid_t child = fork();
+    if (child == 0) {
+        struct tenure_reply *reply = NULL;
+        (void)tenure_status(bed.client, &(struct tenure_call){.deadline_ms = 20}, &reply, NULL);
+        bool has_searched = bed.client->remote->queue.lanes[SEARCH_LANE_CALL].begun_ns != 0;
+        _exit(has_searched && count_in_lane(SEARCH_LANE_CALL) == 0 ? 0 : 1);
+    }
+    int status = -1;
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_int_equal(status, 0);
+}
+
+#endif

@@ -1,0 +1,256 @@
+/* Who gets a turn to search, and when. The time is virtual, except where a thread sleeps. */
+#include "client/net/fork_lock.h"
+#include "client/rpc/base/io.h"
+#include "client/rpc/remote/search_queue.h"
+#include "fsm/base/units.h"
+#include "tests/unit.h"
+
+#include <poll.h>
+#include <pthread.h>
+
+#define CROWD    500u
+#define START_NS (100 * NS_PER_S)
+#define NEAR_NS  (NS_PER_MS / 10)
+
+static struct search_queue queue;
+static struct search_turn crowd[CROWD];
+static uint64_t now_ns;
+
+static int set_up(void **state)
+{
+    (void)state;
+    search_queue_init(&queue);
+    now_ns = START_NS;
+    return 0;
+}
+
+static void join(struct search_turn *turn, enum search_lane lane, uint64_t since_ns)
+{
+    *turn = (struct search_turn){.rank = {lane, since_ns}, .takes_idle = true};
+    search_queue_join(&queue, turn, now_ns);
+}
+
+static void join_crowd(enum search_lane lane)
+{
+    for (unsigned i = 0; i < CROWD; i++) {
+        join(&crowd[i], lane, i + 1);
+    }
+}
+
+static unsigned count_in(enum search_turn_state wanted)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < CROWD; i++) {
+        count += crowd[i].state == wanted ? 1 : 0;
+    }
+    return count;
+}
+
+/* Advances the time, and lets the queue notice, as a thread that wakes does. */
+static void pass_ms(uint64_t ms)
+{
+    now_ns += ms_to_ns(ms);
+    search_queue_leave(&queue, &(struct search_turn){0}, now_ns);
+}
+
+static void find(uint64_t round_trip_ns, unsigned conn_count)
+{
+    const struct search_find found = {2, round_trip_ns, conn_count};
+    search_queue_note_found(&queue, &found, now_ns);
+}
+
+/* Fails each search at once for a second, and returns the number of dials. */
+static unsigned refuse_for_a_second(unsigned address_count)
+{
+    unsigned dial_count = 0;
+    for (unsigned ms = 0; ms < 1000; ms++) {
+        for (unsigned i = 0; i < CROWD; i++) {
+            if (crowd[i].state == SEARCH_TURN_SEARCHING) {
+                dial_count += address_count;
+                search_queue_note_failure(&queue, &crowd[i], address_count);
+                search_queue_leave(&queue, &crowd[i], now_ns);
+                search_queue_join(&queue, &crowd[i], now_ns);
+            }
+        }
+        pass_ms(1);
+    }
+    return dial_count;
+}
+
+UNIT_WITH(test_search_queue__the_oldest_calls_search_first, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_WAIT);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    struct search_turn older;
+    join(&older, SEARCH_LANE_WAIT, 0);
+    search_queue_leave(&queue, &crowd[0], now_ns);
+    assert_int_equal(older.state, SEARCH_TURN_SEARCHING);
+    assert_int_equal(crowd[4].state, SEARCH_TURN_WAITING);
+    search_queue_leave(&queue, &crowd[1], now_ns);
+    assert_int_equal(crowd[4].state, SEARCH_TURN_SEARCHING);
+}
+
+UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_CALL);
+    unsigned first = refuse_for_a_second(3);
+    unsigned second = refuse_for_a_second(3);
+    assert_true(first <= 30 && second >= 9 && second <= 12);
+    find(NEAR_NS, 1);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+}
+
+UNIT_WITH(test_search_queue__more_addresses_mean_longer_pauses, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_CALL);
+    (void)refuse_for_a_second(16);
+    assert_int_equal(refuse_for_a_second(16), 16);
+}
+
+UNIT_WITH(test_search_queue__a_failure_from_before_an_answer_pauses_nobody, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_CALL);
+    pass_ms(1);
+    find(NEAR_NS, 1);
+    search_queue_note_failure(&queue, &crowd[0], 3);
+    search_queue_leave(&queue, &crowd[0], now_ns);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+}
+
+UNIT_WITH(test_search_queue__searches_that_hang_let_one_more_begin, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_CALL);
+    pass_ms(499);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    pass_ms(1);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 5);
+}
+
+UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up, NULL)
+{
+    find(100 * NS_PER_MS, 1);
+    join_crowd(SEARCH_LANE_CALL);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 204);
+    search_queue_note_trouble(&queue);
+    for (unsigned i = 0; i < 204; i++) {
+        search_queue_leave(&queue, &crowd[i], now_ns);
+    }
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+}
+
+UNIT_WITH(test_search_queue__no_lane_waits_behind_a_later_one, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_WAIT);
+    (void)refuse_for_a_second(3);
+    struct search_turn release;
+    struct search_turn renewal;
+    join(&release, SEARCH_LANE_CALL, now_ns);
+    join(&renewal, SEARCH_LANE_RENEWAL, now_ns);
+    assert_int_equal(release.state, SEARCH_TURN_SEARCHING);
+    assert_int_equal(renewal.state, SEARCH_TURN_SEARCHING);
+}
+
+UNIT_WITH(test_search_queue__a_watch_lets_a_renewal_find_a_node_first, set_up, NULL)
+{
+    struct search_turn renewal;
+    join(&renewal, SEARCH_LANE_RENEWAL, now_ns);
+    join(&crowd[0], SEARCH_LANE_WAIT, 0);
+    pass_ms(1499);
+    assert_int_equal(crowd[0].state, SEARCH_TURN_WAITING);
+    pass_ms(1);
+    assert_int_equal(crowd[0].state, SEARCH_TURN_SEARCHING);
+}
+
+UNIT_WITH(test_search_queue__an_idle_connection_goes_to_the_first_that_can_use_it, set_up, NULL)
+{
+    assert_false(search_queue_give(&queue, 7, now_ns));
+    join_crowd(SEARCH_LANE_WAIT);
+    crowd[4].takes_idle = false;
+    struct search_turn calls[5];
+    for (unsigned i = 0; i < 5; i++) {
+        join(&calls[i], SEARCH_LANE_CALL, now_ns);
+    }
+    assert_true(search_queue_give(&queue, 7, now_ns) && search_queue_give(&queue, 8, now_ns));
+    assert_true(calls[4].state == SEARCH_TURN_GIVEN && calls[4].conn == 7);
+    assert_true(crowd[5].state == SEARCH_TURN_GIVEN && crowd[5].conn == 8);
+}
+
+UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, NULL)
+{
+    find(NEAR_NS, 48);
+    join_crowd(SEARCH_LANE_CALL);
+    for (int conn = 0; conn < 100; conn++) {
+        assert_true(search_queue_give(&queue, conn, now_ns));
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        search_queue_leave(&queue, &crowd[i], now_ns);
+    }
+    pass_ms(32);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 0);
+    pass_ms(1);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 1);
+}
+
+UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_WAIT);
+    crowd[10].silent_epoch = 1;
+    crowd[11].silent_epoch = 2; /* the client has not left this one's node */
+    find(NEAR_NS, 1);
+    assert_true(crowd[10].state == SEARCH_TURN_ANSWERED && crowd[10].status == STATUS_OK);
+    assert_int_equal(count_in(SEARCH_TURN_ANSWERED), 1);
+}
+
+UNIT_WITH(test_search_queue__a_refusal_counts_for_those_who_came_before_it, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_CALL);
+    pass_ms(1);
+    struct search_turn later;
+    join(&later, SEARCH_LANE_CALL, now_ns);
+    search_queue_note_refusal(&queue, &crowd[0], STATUS_DENIED);
+    assert_int_equal(count_in(SEARCH_TURN_ANSWERED), CROWD - 4);
+    assert_int_equal(crowd[4].status, STATUS_DENIED);
+    assert_int_equal(later.state, SEARCH_TURN_WAITING);
+}
+
+/* Ends its turn as soon as it has one. Returns NULL if it got none. */
+static void *pass_turn_on(void *ctx)
+{
+    enum search_turn_state got = search_queue_await(&queue, ctx, UINT64_MAX, (const int[2]){0});
+    fork_lock_take(FORK_LOCK_REMOTE);
+    search_queue_leave(&queue, ctx, io_system()->now(NULL));
+    fork_lock_release(FORK_LOCK_REMOTE);
+    return got == SEARCH_TURN_SEARCHING ? ctx : NULL;
+}
+
+static bool is_asleep(const struct search_turn *turn)
+{
+    fork_lock_take(FORK_LOCK_REMOTE);
+    bool asleep = turn->bell != NULL || turn->state != SEARCH_TURN_WAITING;
+    fork_lock_release(FORK_LOCK_REMOTE);
+    return asleep;
+}
+
+UNIT_WITH(test_search_queue__each_sleeping_thread_is_woken_for_its_turn, set_up, NULL)
+{
+    pthread_t threads[100];
+    now_ns = io_system()->now(NULL);
+    for (unsigned i = 0; i < 100; i++) {
+        join(&crowd[i], SEARCH_LANE_CALL, i);
+    }
+    for (unsigned i = 4; i < 100; i++) {
+        assert_int_equal(pthread_create(&threads[i], NULL, pass_turn_on, &crowd[i]), 0);
+        while (!is_asleep(&crowd[i])) {
+            (void)poll(NULL, 0, 1);
+        }
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        assert_non_null(pass_turn_on(&crowd[i]));
+    }
+    for (unsigned i = 4; i < 100; i++) {
+        void *result = NULL;
+        assert_int_equal(pthread_join(threads[i], &result), 0);
+        assert_non_null(result);
+    }
+    assert_int_equal(queue.lanes[SEARCH_LANE_CALL].running, 0);
+}
