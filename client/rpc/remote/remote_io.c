@@ -103,7 +103,10 @@ bool remote_give(struct remote *remote, int conn)
     const struct remote_link *link = remote->links[conn];
     bool is_sound = link->epoch == remote->epoch && remote->silent_epoch != remote->epoch &&
                     link->silent_ns == 0 && link->conn->process == remote->process;
-    bool given = is_sound && search_queue_give(&remote->queue, conn, io_system()->now(NULL));
+    bool is_call = link->rank.lane == SEARCH_LANE_CALL;
+    uint64_t call_ns = is_call ? sub_or_zero_u64(link->conn->heard_ns, link->sent_ns) : 0;
+    bool given =
+        is_sound && search_queue_give(&remote->queue, conn, call_ns, io_system()->now(NULL));
     remote_unlock();
     return given;
 }

@@ -30,12 +30,13 @@
  * handshake takes about that long on a starved machine. */
 #define YIELD_NS (1500 * NS_PER_MS)
 
-/* With this many connections, and two more for each HANDSHAKE_NS in the round trip, each idle one
- * that a lane gets puts off its next search. The limit lets a busy client still grow to a
- * connection for each caller. */
-#define AMPLE_CONN_COUNT   48u
-#define GIVEN_PAUSE_NS     (3 * NS_PER_MS)
-#define GIVEN_PAUSE_NS_MAX (33 * NS_PER_MS)
+/* With this many connections, and one more for each HANDSHAKE_NS in the round trip, calls rather
+ * wait for an idle one. A lane then searches only once for every GIVEN_PER_SEARCH that are passed
+ * on, so a client that stays busy still gets a connection for each caller. */
+#define AMPLE_CONN_COUNT 32u
+#define GIVEN_PER_SEARCH 128u
+
+#define CALL_NS_MAX NS_PER_S /* a call that took longer has met an outage */
 
 #define BELL_USERS_MAX 16u
 #define NO_BELL_NS     (20 * NS_PER_MS) /* the sleep of a thread that cannot open an eventfd */
@@ -51,6 +52,7 @@ struct search_bell {
 
 static void dispatch(struct search_queue *queue, uint64_t now_ns);
 static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane);
+static void note_given(struct search_queue *queue, uint64_t now_ns);
 static struct search_turn *turn_of(struct list *link);
 static void end_wait(struct search_turn *turn, enum search_turn_state state);
 static void take_bell(struct search_queue *queue, struct search_turn *turn, bool may_share);
@@ -132,8 +134,9 @@ bool search_queue_has_waiters(const struct search_queue *queue, enum search_lane
     return !list_empty(&queue->lanes[lane].waiting);
 }
 
-bool search_queue_give(struct search_queue *queue, int conn, uint64_t now_ns)
+bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, uint64_t now_ns)
 {
+    queue->call_ns = call_ns != 0 ? min_u64(call_ns, CALL_NS_MAX) : queue->call_ns;
     for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
         struct search_queue_lane *lane = &queue->lanes[i];
         for (struct list *link = lane->waiting.next; link != &lane->waiting; link = link->next) {
@@ -141,7 +144,7 @@ bool search_queue_give(struct search_queue *queue, int conn, uint64_t now_ns)
             if (turn->takes_idle) {
                 turn->conn = conn;
                 end_wait(turn, SEARCH_TURN_GIVEN);
-                lane->given++;
+                note_given(queue, now_ns);
                 dispatch(queue, now_ns);
                 return true;
             }
@@ -229,7 +232,7 @@ static void dispatch(struct search_queue *queue, uint64_t now_ns)
             end_wait(first, SEARCH_TURN_SEARCHING);
             lane->running++;
             lane->begun_ns = now_ns;
-            lane->given /= 2;
+            lane->given_count = queue->given_count;
         }
     }
 }
@@ -245,14 +248,26 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
     if (own->running >= running_max) {
         due_ns = max_u64(due_ns, own->begun_ns + HUNG_NS);
     }
-    if (queue->conn_count >= AMPLE_CONN_COUNT + 2 * distance) {
-        uint64_t pause_ns = min_u64(own->given * GIVEN_PAUSE_NS, GIVEN_PAUSE_NS_MAX);
-        due_ns = max_u64(due_ns, own->begun_ns + pause_ns);
+    if (lane != SEARCH_LANE_RENEWAL && queue->conn_count >= AMPLE_CONN_COUNT + distance &&
+        queue->given_count - own->given_count < GIVEN_PER_SEARCH) {
+        due_ns = max_u64(due_ns, queue->supplied_ns);
     }
     if (lane == SEARCH_LANE_WAIT && queue->round_trip_ns == 0 && renewals->running > 0) {
         due_ns = max_u64(due_ns, renewals->begun_ns + YIELD_NS);
     }
     return due_ns;
+}
+
+/* If no call waits at the node, a connection becomes idle every `call_ns` / `conn_count`. So
+ * `supplied_ns` stays ahead of the clock while about an eighth of the connections circulate, on a
+ * machine of any speed. It is a few calls ahead at most, since replies come in batches. */
+static void note_given(struct search_queue *queue, uint64_t now_ns)
+{
+    uint64_t call_ns = max_u64(queue->call_ns, queue->round_trip_ns);
+    uint64_t share_ns = 8 * call_ns / max_u64(queue->conn_count, 1);
+    queue->supplied_ns = max_u64(queue->supplied_ns, now_ns) + share_ns;
+    queue->supplied_ns = min_u64(queue->supplied_ns, now_ns + 4 * call_ns);
+    queue->given_count++;
 }
 
 static struct search_turn *turn_of(struct list *link)

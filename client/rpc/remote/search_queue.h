@@ -8,7 +8,7 @@
  * - While nodes answer, a few searches run at once, and more if the round trip is long.
  * - After a search has failed, one runs at a time, with pauses that grow with the failed dials.
  * - A search that hangs holds up the next one only briefly.
- * - Once the client has many connections, a lane that gets idle ones opens few new ones.
+ * - Once the client has many connections, it opens few more while idle ones keep coming.
  *
  * The caller holds FORK_LOCK_REMOTE for each function but search_queue_await(). */
 #ifndef CLIENT_RPC_REMOTE_SEARCH_QUEUE_H_
@@ -68,13 +68,16 @@ struct search_queue {
         struct list waiting;
         unsigned running;
         unsigned failed_dials; /* since a node with a leader last answered */
-        unsigned given;        /* the idle connections that it got lately */
+        unsigned given_count;  /* the queue's, when its latest search began */
         uint64_t begun_ns;     /* when its latest search began */
         uint64_t paused_ns;    /* no search begins before this time */
     } lanes[SEARCH_LANE_COUNT];
     uint64_t found_ns;      /* when a search last found a node with a leader */
     uint64_t round_trip_ns; /* to that node; 0 if it has failed since, or there is none */
     unsigned conn_count;    /* the connections that the client had then */
+    unsigned given_count;   /* the idle connections that were passed on; it may wrap around */
+    uint64_t call_ns;       /* how long the latest call took that did not wait at the node */
+    uint64_t supplied_ns;   /* until when more idle connections are to be expected */
 };
 
 /* Also makes a forked child forget its parent's threads. */
@@ -94,8 +97,9 @@ void search_queue_leave(struct search_queue *queue, struct search_turn *turn, ui
 
 bool search_queue_has_waiters(const struct search_queue *queue, enum search_lane lane);
 
-/* Gives an idle connection to a waiting thread. Returns false if none can use it. */
-bool search_queue_give(struct search_queue *queue, int conn, uint64_t now_ns);
+/* Gives an idle connection to a waiting thread. Returns false if none can use it. `call_ns` is how
+ * long its last call took, or 0 if that may have waited at the node. */
+bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, uint64_t now_ns);
 
 /* What a search has found: a node that has a leader. */
 struct search_find {

@@ -163,31 +163,43 @@ UNIT_WITH(test_search_queue__a_watch_lets_a_renewal_find_a_node_first, set_up, N
 
 UNIT_WITH(test_search_queue__an_idle_connection_goes_to_the_first_that_can_use_it, set_up, NULL)
 {
-    assert_false(search_queue_give(&queue, 7, now_ns));
+    assert_false(search_queue_give(&queue, 7, 0, now_ns));
     join_crowd(SEARCH_LANE_WAIT);
     crowd[4].takes_idle = false;
     struct search_turn calls[5];
     for (unsigned i = 0; i < 5; i++) {
         join(&calls[i], SEARCH_LANE_CALL, now_ns);
     }
-    assert_true(search_queue_give(&queue, 7, now_ns) && search_queue_give(&queue, 8, now_ns));
+    assert_true(search_queue_give(&queue, 7, 0, now_ns) && search_queue_give(&queue, 8, 0, now_ns));
     assert_true(calls[4].state == SEARCH_TURN_GIVEN && calls[4].conn == 7);
     assert_true(crowd[5].state == SEARCH_TURN_GIVEN && crowd[5].conn == 8);
 }
 
-UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, NULL)
+/* Ends the searches of a crowd with 32 connections, after `count` calls of 100 ms have ended. */
+static void give_to_crowd(int count)
 {
-    find(NEAR_NS, 48);
+    find(NEAR_NS, 32);
     join_crowd(SEARCH_LANE_CALL);
-    for (int conn = 0; conn < 100; conn++) {
-        assert_true(search_queue_give(&queue, conn, now_ns));
+    for (int conn = 0; conn < count; conn++) {
+        assert_true(search_queue_give(&queue, conn, 100 * NS_PER_MS, now_ns));
     }
     for (unsigned i = 0; i < 4; i++) {
         search_queue_leave(&queue, &crowd[i], now_ns);
     }
-    pass_ms(32);
+}
+
+UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, NULL)
+{
+    give_to_crowd(127);
+    pass_ms(399);
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 0);
     pass_ms(1);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+}
+
+UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set_up, NULL)
+{
+    give_to_crowd(128);
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 1);
 }
 
