@@ -5,7 +5,8 @@
  * better one, which the caller gets by connecting again. Calls and pipelines also pass each request
  * and its result through the remote_call_*() functions, which look after deadline and channel.
  *
- * All functions are thread-safe, but a connection has one user at a time. */
+ * All functions are thread-safe, but a connection has one user at a time. Threads take turns to
+ * search (search_queue.h). */
 #ifndef CLIENT_RPC_REMOTE_REMOTE_H_
 #define CLIENT_RPC_REMOTE_REMOTE_H_
 
