@@ -18,6 +18,7 @@ static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t de
 static void link_close(void *ctx, int conn, bool ours);
 static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns);
 static bool read_link(struct remote *remote, struct remote_link *link);
+static bool is_in_doubt(const struct remote_link *link);
 static bool stays_leaderless(const struct remote_link *link);
 static void send_probe(struct remote_link *link);
 static void note_silence(struct remote_link *link);
@@ -74,7 +75,7 @@ enum status remote_reuse(struct remote *remote, int conn, const struct remote_ne
     }
     remote_lock(remote);
     bool is_chosen = link->epoch == remote->epoch && stream->tls != NULL;
-    bool is_silent = link->silent_ns != 0 || remote->silent_epoch == remote->epoch;
+    bool is_silent = is_in_doubt(link) || remote->silent_epoch == remote->epoch;
     bool is_leaderless = remote->leaderless_ns != 0 && io_system()->now(NULL) >= remote->search_ns;
     remote_unlock();
     if (is_chosen && (is_silent || is_leaderless)) {
@@ -102,7 +103,7 @@ bool remote_give(struct remote *remote, int conn)
     remote_lock(remote);
     const struct remote_link *link = remote->links[conn];
     bool is_sound = link->epoch == remote->epoch && remote->silent_epoch != remote->epoch &&
-                    link->silent_ns == 0 && link->conn->process == remote->process;
+                    !is_in_doubt(link) && link->conn->process == remote->process;
     bool is_call = link->rank.lane == SEARCH_LANE_CALL;
     uint64_t call_ns = is_call ? sub_or_zero_u64(link->conn->heard_ns, link->sent_ns) : 0;
     bool given =
@@ -183,6 +184,16 @@ static bool read_link(struct remote *remote, struct remote_link *link)
     }
     conn->close.answered = false;
     return got;
+}
+
+/* Returns true if the link is silent, or its probe is overdue although another reply has come.
+ * After packets were lost, TCP may wait for seconds before it sends the probe again, and with it
+ * the next request. */
+static bool is_in_doubt(const struct remote_link *link)
+{
+    uint64_t probed_ns = link->conn->hello.sent_ns;
+    return link->silent_ns != 0 ||
+           (probed_ns != 0 && io_system()->now(NULL) >= probed_ns + PROBE_NS);
 }
 
 static bool stays_leaderless(const struct remote_link *link)

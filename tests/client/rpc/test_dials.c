@@ -200,6 +200,32 @@ UNIT_WITH(test_dials__a_watch_does_not_dial_beside_a_renewal, set_up, tear_down)
     assert_in_range(bed.dial_count, 0, elapsed_ms() / 1500 * CROWD); /* it yields for that long */
 }
 
+/* A reply can arrive while TCP still waits to send the client's own lost packets again. A write
+ * that went behind them would end UNKNOWN. */
+UNIT_WITH(test_dials__a_connection_with_an_overdue_probe_is_not_reused, set_up, tear_down)
+{
+    struct remote *remote = bed.client->remote;
+    struct remote_need need = {.deadline_ns = tenure_now_ns() + NS_PER_MS};
+    int ends[2];
+    assert_int_equal(remote_connect(remote, &need, &ends[0]), STATUS_NOT_CONNECTED);
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, ends), 0);
+    struct remote_link link = {
+        .conn = remote_conn_create(ends[0], client_tls_connect(remote->login->tls, "node")),
+        .epoch = remote->epoch};
+    remote->links = (struct remote_link *[]){&link};
+    remote->link_cap = 1;
+    link.conn->heard_ns = tenure_now_ns();
+    enum status without_probe = remote_reuse(remote, 0, &need);
+    link.conn->hello.sent_ns = tenure_now_ns() - 2 * NS_PER_S;
+    enum status with_probe = remote_reuse(remote, 0, &need);
+    remote->links = NULL;
+    remote->link_cap = 0;
+    remote_conn_destroy(link.conn);
+    assert_int_equal(close(ends[1]), 0);
+    assert_int_equal(without_probe, STATUS_OK);
+    assert_int_equal(with_probe, STATUS_DEADLINE);
+}
+
 /* The sanitizers do not follow a cancellation, nor a fork beside threads. */
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
 
