@@ -63,7 +63,7 @@ static void on_search_ended(void *ctx);
 static enum status search_in_turn(struct search *search);
 static enum status search_nodes(struct search *search);
 static void accept_result(struct search *search, const struct dial_result *result);
-static void report_found(struct remote *remote);
+static void report_found(struct remote *remote, const struct remote_conn *conn);
 static int take_spare(struct remote *remote, enum search_lane lane);
 static uint64_t search_pause_ns(uint64_t trouble_ns);
 static uint64_t jitter_ns(uint64_t pause_ns);
@@ -314,7 +314,7 @@ bool remote_find_leader(struct remote *remote, const struct remote_link *link, u
         adopt_node(remote, &result);
         int spare = add_link(remote, &result, true); /* a new connection could reach the old node */
         remote->links[spare]->rank = link->rank;
-        report_found(remote);
+        report_found(remote, result.conn);
     } else if (st != STATUS_OK && st != STATUS_DEADLINE) {
         pause_wide_searches(remote, dial);
     }
@@ -447,7 +447,7 @@ static enum status search_nodes(struct search *search)
         remote->failed_ns = st != STATUS_DEADLINE ? now_ns : 0;
     }
     if (st == STATUS_OK && result.conn->has_leader) {
-        report_found(remote);
+        report_found(remote, result.conn);
     } else if (st == STATUS_DENIED || st == STATUS_INCOMPATIBLE) {
         search_queue_note_refusal(&remote->queue, &search->turn, st);
     } else {
@@ -483,13 +483,14 @@ static void accept_result(struct search *search, const struct dial_result *resul
 }
 
 /* Tells the queue that the client has a new connection to a node with a leader. */
-static void report_found(struct remote *remote)
+static void report_found(struct remote *remote, const struct remote_conn *conn)
 {
-    struct search_find find = {.epoch = remote->epoch, .round_trip_ns = UINT64_MAX};
+    struct search_find find = {
+        .epoch = remote->epoch, .login_ns = UINT64_MAX, .path_ns = remote_conn_path_ns(conn)};
     for (unsigned i = 0; i < remote->link_cap; i++) {
         const struct remote_link *link = remote->links[i];
         if (link != NULL && link->epoch == remote->epoch) {
-            find.round_trip_ns = min_u64(find.round_trip_ns, link->login_ns);
+            find.login_ns = min_u64(find.login_ns, link->login_ns);
             find.conn_count++;
         }
     }

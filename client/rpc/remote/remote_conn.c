@@ -3,6 +3,8 @@
 #include "client/rpc/remote/remote_conn.h"
 
 #include <errno.h>
+#include <linux/tcp.h>
+#include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -113,6 +115,14 @@ void remote_conn_encode_close(struct remote_conn *conn, struct client_channel ch
     proto_encode_request(&request, out);
     conn->close = (struct remote_request){.sent_ns = io_system()->now(NULL)};
     conn->closed_channel = channel.id;
+}
+
+uint64_t remote_conn_path_ns(const struct remote_conn *conn)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof info;
+    (void)getsockopt(conn->fd, IPPROTO_TCP, TCP_INFO, &info, &len);
+    return info.tcpi_min_rtt != UINT32_MAX ? info.tcpi_min_rtt * (NS_PER_MS / 1000) : 0;
 }
 
 bool remote_conn_read(struct remote_conn *conn)

@@ -68,6 +68,9 @@ void remote_conn_send_hello(struct remote_conn *conn, struct slice token);
 void remote_conn_encode_close(struct remote_conn *conn, struct client_channel channel,
                               uint32_t timeout_ms, struct buf *out);
 
+/* Returns the shortest round trip that TCP has seen, or 0 if the kernel does not tell. */
+uint64_t remote_conn_path_ns(const struct remote_conn *conn);
+
 /* Reads once from the socket, without blocking. Returns false if it had nothing. */
 bool remote_conn_read(struct remote_conn *conn);
 

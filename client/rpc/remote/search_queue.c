@@ -11,11 +11,17 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-/* How many searches of a lane run at once while nodes answer. A handshake keeps a processor busy
- * for about HANDSHAKE_NS, so one more fits for each such time in the round trip. */
-#define RUNNING_MIN  4u
-#define RUNNING_MAX  256u
-#define HANDSHAKE_NS (NS_PER_MS / 2)
+/* How many searches of a lane run at once: before a node has answered, afterwards, and at most. */
+#define RUNNING_FIRST 4u
+#define RUNNING_MIN   8u
+#define RUNNING_MAX   256u
+
+/* A far node needs more connections, and more searches at once, to keep a processor busy: one for
+ * each DISTANCE_NS of the round trip. Up to NEAR_NS may be due to a busy machine. */
+#define NEAR_NS     (10 * NS_PER_MS)
+#define DISTANCE_NS (2 * NS_PER_MS / 5)
+
+#define LOGIN_COUNT_MIN 8u /* of fewer logins, all may have been slowed by a busy node */
 
 /* If no search of a lane has begun for this long, one more may. */
 #define HUNG_NS (500 * NS_PER_MS)
@@ -30,7 +36,7 @@
  * handshake takes about that long on a starved machine. */
 #define YIELD_NS (1500 * NS_PER_MS)
 
-/* With this many connections, and one more for each HANDSHAKE_NS in the round trip, calls rather
+/* With this many connections, and those for the distance, calls rather
  * wait for an idle one. A lane then searches only once for every GIVEN_PER_SEARCH that are passed
  * on, so a client that stays busy still gets a connection for each caller. */
 #define AMPLE_CONN_COUNT 32u
@@ -52,6 +58,7 @@ struct search_bell {
 
 static void dispatch(struct search_queue *queue, uint64_t now_ns);
 static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane);
+static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct search_find *find);
 static void note_given(struct search_queue *queue, uint64_t now_ns);
 static struct search_turn *turn_of(struct list *link);
 static void end_wait(struct search_turn *turn, enum search_turn_state state);
@@ -157,7 +164,7 @@ void search_queue_note_found(struct search_queue *queue, const struct search_fin
                              uint64_t now_ns)
 {
     queue->found_ns = now_ns;
-    queue->round_trip_ns = find->round_trip_ns;
+    queue->round_trip_ns = estimate_round_trip_ns(queue, find);
     queue->conn_count = find->conn_count;
     for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
         struct search_queue_lane *lane = &queue->lanes[i];
@@ -242,8 +249,10 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
 {
     const struct search_queue_lane *own = &queue->lanes[lane];
     const struct search_queue_lane *renewals = &queue->lanes[SEARCH_LANE_RENEWAL];
-    uint64_t distance = queue->round_trip_ns / HANDSHAKE_NS;
-    uint64_t running_max = own->failed_dials > 0 ? 1 : min_u64(RUNNING_MIN + distance, RUNNING_MAX);
+    uint64_t distance = sub_or_zero_u64(queue->round_trip_ns, NEAR_NS) / DISTANCE_NS;
+    uint64_t running_max = own->failed_dials > 0    ? 1
+                           : queue->conn_count == 0 ? RUNNING_FIRST
+                                                    : min_u64(RUNNING_MIN + distance, RUNNING_MAX);
     uint64_t due_ns = own->paused_ns;
     if (own->running >= running_max) {
         due_ns = max_u64(due_ns, own->begun_ns + HUNG_NS);
@@ -252,10 +261,22 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
         queue->given_count - own->given_count < GIVEN_PER_SEARCH) {
         due_ns = max_u64(due_ns, queue->supplied_ns);
     }
-    if (lane == SEARCH_LANE_WAIT && queue->round_trip_ns == 0 && renewals->running > 0) {
+    if (lane == SEARCH_LANE_WAIT && queue->conn_count == 0 && renewals->running > 0) {
         due_ns = max_u64(due_ns, renewals->begun_ns + YIELD_NS);
     }
     return due_ns;
+}
+
+/* A busy node must not look far, or it would get even more handshakes. The kernel's measure does
+ * not depend on the node's load, but it ends at a proxy, behind which only the logins can tell. */
+static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct search_find *find)
+{
+    queue->paths_ns[queue->found_count++ % SEARCH_PATH_COUNT] = find->path_ns;
+    uint64_t path_ns = UINT64_MAX;
+    for (unsigned i = 0; i < min_u64(queue->found_count, SEARCH_PATH_COUNT); i++) {
+        path_ns = min_u64(path_ns, queue->paths_ns[i]);
+    }
+    return max_u64(path_ns, find->conn_count >= LOGIN_COUNT_MIN ? find->login_ns : 0);
 }
 
 /* If no call waits at the node, a connection becomes idle every `call_ns` / `conn_count`. So

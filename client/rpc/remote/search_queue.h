@@ -19,6 +19,8 @@
 #include "fsm/base/list.h"
 #include "fsm/base/status.h"
 
+#define SEARCH_PATH_COUNT 4u
+
 /* An idle connection goes to the first lane in which a thread can use it. */
 enum search_lane {
     SEARCH_LANE_RENEWAL, /* what keeps a lease alive */
@@ -73,11 +75,13 @@ struct search_queue {
         uint64_t paused_ns;    /* no search begins before this time */
     } lanes[SEARCH_LANE_COUNT];
     uint64_t found_ns;      /* when a search last found a node with a leader */
-    uint64_t round_trip_ns; /* to that node; 0 if it has failed since, or there is none */
-    unsigned conn_count;    /* the connections that the client had then */
-    unsigned given_count;   /* the idle connections that were passed on; it may wrap around */
-    uint64_t call_ns;       /* how long the latest call took that did not wait at the node */
-    uint64_t supplied_ns;   /* until when more idle connections are to be expected */
+    unsigned conn_count;    /* the client's connections then; 0 if that node has failed since */
+    uint64_t round_trip_ns; /* to that node */
+    uint64_t found_count;
+    uint64_t paths_ns[SEARCH_PATH_COUNT]; /* search_find.path_ns of the latest searches */
+    unsigned given_count; /* the idle connections that were passed on; it may wrap around */
+    uint64_t call_ns;     /* how long the latest call took that did not wait at the node */
+    uint64_t supplied_ns; /* until when more idle connections are to be expected */
 };
 
 /* Also makes a forked child forget its parent's threads. */
@@ -103,9 +107,10 @@ bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, u
 
 /* What a search has found: a node that has a leader. */
 struct search_find {
-    uint64_t epoch;         /* the client's, now that it has that node */
-    uint64_t round_trip_ns; /* the shortest of its connections of that epoch */
-    unsigned conn_count;    /* how many those are */
+    uint64_t epoch;      /* the client's, now that it has that node */
+    unsigned conn_count; /* its connections of that epoch */
+    uint64_t login_ns;   /* the shortest round trip of their logins */
+    uint64_t path_ns;    /* the new connection's round trip, as the kernel has measured it */
 };
 
 /* Ends all pauses. The threads with a silent connection of an earlier epoch are ANSWERED with OK.

@@ -55,7 +55,7 @@ static void pass_ms(uint64_t ms)
 
 static void find(uint64_t round_trip_ns, unsigned conn_count)
 {
-    const struct search_find found = {2, round_trip_ns, conn_count};
+    const struct search_find found = {2, conn_count, round_trip_ns, round_trip_ns};
     search_queue_note_found(&queue, &found, now_ns);
 }
 
@@ -97,7 +97,7 @@ UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
     unsigned second = refuse_for_a_second(3);
     assert_true(first <= 30 && second >= 9 && second <= 12);
     find(NEAR_NS, 1);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
 }
 
 UNIT_WITH(test_search_queue__more_addresses_mean_longer_pauses, set_up, NULL)
@@ -114,7 +114,7 @@ UNIT_WITH(test_search_queue__a_failure_from_before_an_answer_pauses_nobody, set_
     find(NEAR_NS, 1);
     search_queue_note_failure(&queue, &crowd[0], 3);
     search_queue_leave(&queue, &crowd[0], now_ns);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
 }
 
 UNIT_WITH(test_search_queue__searches_that_hang_let_one_more_begin, set_up, NULL)
@@ -130,12 +130,24 @@ UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up
 {
     find(100 * NS_PER_MS, 1);
     join_crowd(SEARCH_LANE_CALL);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 204);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 233);
     search_queue_note_trouble(&queue);
-    for (unsigned i = 0; i < 204; i++) {
+    for (unsigned i = 0; i < 233; i++) {
         search_queue_leave(&queue, &crowd[i], now_ns);
     }
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+}
+
+UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_CALL);
+    find(NEAR_NS, 1);
+    find(100 * NS_PER_MS, 7);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
+    const struct search_find proxied = {
+        .epoch = 2, .conn_count = 8, .login_ns = 100 * NS_PER_MS, .path_ns = NEAR_NS};
+    search_queue_note_found(&queue, &proxied, now_ns);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 233);
 }
 
 UNIT_WITH(test_search_queue__no_lane_waits_behind_a_later_one, set_up, NULL)
@@ -183,7 +195,7 @@ static void give_to_crowd(int count)
     for (int conn = 0; conn < count; conn++) {
         assert_true(search_queue_give(&queue, conn, 100 * NS_PER_MS, now_ns));
     }
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < 8; i++) {
         search_queue_leave(&queue, &crowd[i], now_ns);
     }
 }
@@ -194,7 +206,7 @@ UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, NULL)
     pass_ms(399);
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 0);
     pass_ms(1);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
 }
 
 UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set_up, NULL)
@@ -206,10 +218,10 @@ UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set
 UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_WAIT);
-    crowd[10].silent_epoch = 1;
-    crowd[11].silent_epoch = 2; /* the client has not left this one's node */
+    crowd[20].silent_epoch = 1;
+    crowd[21].silent_epoch = 2; /* the client has not left this one's node */
     find(NEAR_NS, 1);
-    assert_true(crowd[10].state == SEARCH_TURN_ANSWERED && crowd[10].status == STATUS_OK);
+    assert_true(crowd[20].state == SEARCH_TURN_ANSWERED && crowd[20].status == STATUS_OK);
     assert_int_equal(count_in(SEARCH_TURN_ANSWERED), 1);
 }
 
