@@ -14,7 +14,7 @@
 /* How many searches of a lane run at once: before a node has answered, afterwards, and at most. */
 #define RUNNING_FIRST 4u
 #define RUNNING_MIN   8u
-#define RUNNING_MAX   256u
+#define RUNNING_MAX   64u
 
 /* A far node needs more connections, and more searches at once, to keep a processor busy: one for
  * each DISTANCE_NS of the round trip. Up to NEAR_NS may be due to a busy machine. */

@@ -130,9 +130,9 @@ UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up
 {
     find(100 * NS_PER_MS, 1);
     join_crowd(SEARCH_LANE_CALL);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 233);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 64);
     search_queue_note_trouble(&queue);
-    for (unsigned i = 0; i < 233; i++) {
+    for (unsigned i = 0; i < 64; i++) {
         search_queue_leave(&queue, &crowd[i], now_ns);
     }
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
@@ -147,7 +147,7 @@ UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, 
     const struct search_find proxied = {
         .epoch = 2, .conn_count = 8, .login_ns = 100 * NS_PER_MS, .path_ns = NEAR_NS};
     search_queue_note_found(&queue, &proxied, now_ns);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 233);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 64);
 }
 
 UNIT_WITH(test_search_queue__no_lane_waits_behind_a_later_one, set_up, NULL)
