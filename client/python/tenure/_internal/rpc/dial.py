@@ -50,12 +50,19 @@ class _Pending:
 
 
 class Dial:
-    """``run`` it once, then ``close`` it. ``begun`` has the address of each attempt."""
+    """``run`` it once, then ``close`` it. ``begun`` has the address of each attempt. An attempt
+    that is due waits until ``may_begin``, which is told whether it is the first, returns True."""
 
-    def __init__(self, nodes: Nodes, begin: Callable[[Address], Attempt]) -> None:
+    def __init__(
+        self,
+        nodes: Nodes,
+        begin: Callable[[Address], Attempt],
+        may_begin: Callable[[bool], bool] = lambda _: True,
+    ) -> None:
         self.begun: list[Address] = []
         self._nodes = nodes
         self._begin = begin
+        self._may_begin = may_begin
         self._backoff_ns = 0  # It grows with each attempt once three addresses are silent.
         self._moved_ns = 0  # when an attempt last began, advanced or ended
         self._pending: dict[Attempt, _Pending] = {}
@@ -140,13 +147,14 @@ class Dial:
         is_slow = waited_ns >= max(stagger_ns, 2 * nodes.login_ns, self._backoff_ns)
         addresses = [one for host in nodes.hosts for one in host.addresses]
         if untried := [one for one in addresses if one not in self.begun]:
-            if waited_ns >= _STAGGER_NS or not self._pending:
+            if (waited_ns >= _STAGGER_NS or not self._pending) and self._may_begin(not self.begun):
                 self._start(untried[0])
             return True
         is_busy = bool(self._pending) or is_looking_up
         count = self._redial_count(len(addresses), is_alert) if now_ns() >= nodes.calm_ns else 0
         if count > 0 and (is_busy or self._leaderless):
-            if is_slow or (self._leaderless and not self._pending and waited_ns >= _REDIAL_NS):
+            is_due = is_slow or (self._leaderless and not self._pending and waited_ns >= _REDIAL_NS)
+            if is_due and self._may_begin(False):
                 for address in itertools.islice(itertools.cycle(addresses), count):
                     nodes.redials.add(self._start(address))
             return True

@@ -16,6 +16,7 @@ from typing import Any, Callable, TypeVar
 
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc import sockets
+from tenure._internal.rpc.borrowers import Rank
 from tenure._internal.rpc.call import (
     ACQUIRING,
     ANSWER_GRACE_NS,
@@ -185,12 +186,26 @@ class Driver:
                     call.fail(not_submitted())
                     return None
                 self._slot = self._lane.occupy(self)
-        made = self._borrow_idle() or await pool.connect(call.deadline_ns)
+        made = self._borrow_idle() or await pool.connect(self._rank(), self._look)
         if isinstance(made, TenureError):
             call.fail(made)
             return None
         self._connection = made
         return made
+
+    def _rank(self) -> Rank:
+        request = self._call.request
+        if self._is_background:
+            return Rank.BACKGROUND
+        if request.method in _LANES:
+            return Rank.RENEWAL if request.method in RENEWALS else Rank.RELEASE
+        return Rank.WAIT if request.wait_ms or request.method == "watch" else Rank.CALL
+
+    def _look(self) -> int:
+        """Runs while the call waits for a connection. Returns its deadline, which may change."""
+        if self._check is not None:
+            self._check()
+        return self._call.deadline_ns
 
     def _give_back(self) -> None:
         connection, self._connection, pool = self._connection, None, self._pool

@@ -11,6 +11,7 @@ from collections import OrderedDict, deque
 from functools import partial
 from typing import TYPE_CHECKING, Callable, Sequence, cast
 
+from tenure._internal.rpc.borrowers import Rank
 from tenure._internal.rpc.call import Call, not_connected, not_submitted
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pool import Pool
@@ -160,7 +161,8 @@ class _Hedge:
                 self._pipeline.resolve(self._originals[copy], copy.result)
 
     async def _send(self, copies: list[Call]) -> None:
-        made = await self._pool.connect(max(copy.deadline_ns for copy in copies))
+        deadline_ns = max(copy.deadline_ns for copy in copies)
+        made = await self._pool.connect(Rank.BACKGROUND, lambda: deadline_ns)
         if isinstance(made, TenureError):
             return
         pipeline = Pipeline(self._pool, NODE_IN_FLIGHT_MAX, is_spare=True)
@@ -236,7 +238,9 @@ async def _advance(
             return await pool.runtime.sleep_until(until_ns)
         is_hurried = not pool.runtime.is_event_loop and next(iter(queued)).error is None
         idle = pool.take(process_stamp(), is_hurried, is_background=True)
-        made = idle or await pool.connect(min(call.deadline_ns for call in queued))
+        made = idle or await pool.connect(
+            Rank.BACKGROUND, lambda: min(call.deadline_ns for call in queued)
+        )
         if isinstance(made, TenureError):
             return pipeline.close(made)
         pipeline.connection = made

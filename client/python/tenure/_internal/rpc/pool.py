@@ -19,9 +19,11 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
+from tenure._internal.rpc.borrowers import Borrower, Borrowers, Rank
+from tenure._internal.rpc.call import retryable
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.login import TokenFile, log_in_locally
-from tenure._internal.rpc.process import fork_guard, process_stamp
+from tenure._internal.rpc.process import fork_guard, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.slots import Lane, Lanes, LaneSlots, Slot, lanes_of, open_files_max
 from tenure._internal.rpc.sockets import connection_count, open_socket
@@ -49,6 +51,9 @@ class Pool:
         # The ``SharedPipeline`` of each lane of an event loop. The references are weak, so that a
         # loop that was closed with calls pending is collected.
         self.shared: weakref.WeakValueDictionary[LaneSlots, Any] = weakref.WeakValueDictionary()
+        # By process and event loop: the callers that wait for a connection to the network port.
+        self._borrowers: weakref.WeakValueDictionary[object, Borrowers]
+        self._borrowers = weakref.WeakValueDictionary()
         self.undoing = Undoing()
         self.waits = Waits()
         self._url = url
@@ -96,11 +101,39 @@ class Pool:
         """True if a connection that brings a grant is to be set aside for renewals."""
         return bool(self.holders) and not self._spare
 
-    async def connect(self, deadline_ns: int) -> Connection | TenureError:
-        """A new connection, or why there is none. A relative path becomes absolute once it has
-        led to a node, so that a later change of directory cannot cut a holder off."""
-        if self.remote is not None:
-            return await self.remote.connect(self.runtime, deadline_ns)
+    async def connect(self, rank: Rank, look: Callable[[], int]) -> Connection | TenureError:
+        """A connection for a caller that has found none idle, or why there is none. ``look``
+        returns the caller's deadline. It runs at least once a second, and may raise."""
+        if (remote := self.remote) is None:
+            return await self._connect_locally(look())
+        stamp, is_background = process_stamp(), rank is Rank.BACKGROUND
+        borrower = Borrower(rank, self.runtime.latch(), look)
+
+        def has_idle() -> bool:
+            borrower.stepped_ns = now_ns()
+            return bool((is_background and self._spare) or self._idle)
+
+        async def dial() -> Connection | TenureError:
+            if idle := self.take(stamp, False, is_background):
+                return idle
+            made = await remote.connect(self.runtime, look(), has_idle)
+            if isinstance(made, TenureError) and retryable(made):
+                return self.take(stamp, False, is_background) or made
+            return made
+
+        if not borrower.woken.is_in_reach:  # The interpreter exits, and the other threads are gone.
+            return await dial()
+        key = (stamp, self.runtime.scheduler())
+        borrowers = self._borrowers.setdefault(key, Borrowers(remote.pace))
+        try:
+            return await borrowers.serve(borrower, dial)
+        finally:
+            if (late := borrowers.leave(borrower)) is not None:
+                self.give(late)
+
+    async def _connect_locally(self, deadline_ns: int) -> Connection | TenureError:
+        """A relative path becomes absolute once it has led to a node, so that a later change of
+        directory cannot cut a holder off."""
         if self._url is not None and self._token_file is not None:
             path = self._url.socket_path
             return await log_in_locally(path, self._token_file, self.runtime, deadline_ns)
@@ -125,6 +158,8 @@ class Pool:
             if len(self._spare) == 1 or (old := _pop(self._spare.popleft)) is None:
                 return
             connection = old
+        if self.remote and self._borrowers and self._hand_over(connection):
+            return
         self._idle.append(connection)
         # Many clients together must not use up the descriptors with idle connections either.
         count = connection_count()
@@ -132,6 +167,11 @@ class Pool:
             _shrink(self._idle, 0)
         elif len(self._idle) > self._idle_max:
             _shrink(self._idle, self._idle_max)
+
+    def _hand_over(self, connection: Connection) -> bool:
+        """Gives it to a caller that waits for one. If it became idle, a newcomer would take it."""
+        queues = filter(None, (known() for known in self._borrowers.valuerefs()))
+        return connection.is_ours and any(one.hand_over(connection) for one in queues)
 
     def _is_crowded(self, count: int) -> bool:
         """Reads the limit of open files, which ``give`` does only when the count has grown."""

@@ -159,7 +159,7 @@ class Watch(AsyncIterator[Told]):
 
 
 class _Opener(Driver):
-    """Makes the call that begins a stream on a new connection, and keeps that for the watch."""
+    """Makes the call that begins a stream on a connection of its own, which the watch keeps."""
 
     opened: Connection | None = None
 

@@ -1,0 +1,121 @@
+"""Decides when a client's dials may begin an attempt, so that an outage costs one search.
+
+While the chosen node answers, each dial may try it once. Any other attempt is left to one dial, the
+searcher, and a pause follows each search that has failed. When some dial has been answered, each
+of those that were held back may make one attempt.
+
+Threads, event loops and signal handlers share this without a lock. A dial that is held back keeps
+asking, and a searcher that has stopped is replaced. So an interrupt or a stopped event loop cannot
+hold up the others for long, and a race costs one more attempt.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure._internal.rpc.call import PAUSE_NS_MAX, retryable
+from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
+from tenure.errors import TenureError, UnavailableError
+
+if TYPE_CHECKING:
+    from tenure._internal.rpc.nodes import Nodes  # A local client does without it.
+
+_STOPPED_NS = 250 * NS_PER_MS  # A searcher that runs takes a step every 20 ms.
+_PAUSE_MS_PER_ATTEMPT = 25  # So a lasting outage costs 40 attempts a second at most.
+_LOGIN_NS_PER_DIAL = 2 * NS_PER_MS  # about the processor time of a handshake
+_FASTEST_NS = 3000 * NS_PER_MS  # for which the fastest login stands for the node's distance
+
+
+class Pace:
+    """What the dials of one client have found out lately."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self.nodes = nodes
+        self.searcher: Turn | None = None
+        self.answered_ns = 0
+        """When a dial has last been answered."""
+        self.failures = 0
+        """How many searches have failed since then. It is 1 at least if any dial has."""
+        self.next_search_ns = 0
+        self._error: TenureError | None = None  # of the last dial that has failed since then
+        self._fastest = (0, 0)  # how long the fastest of the recent logins took, and when
+
+    def is_in_doubt(self) -> bool:
+        """True unless the chosen node is known to answer, and to have a leader."""
+        node = self.nodes.chosen
+        if node is None or self.failures:
+            return True
+        return node.has_closed or bool(node.leaderless_ns) or node.is_silent()
+
+    def useful_dials(self) -> int:
+        """How many handshakes at once fill the time that one spends on the network. More would only
+        slow each other down. The fastest login is the one that load has slowed the least."""
+        return 0 if self.is_in_doubt() else self._fastest[0] // _LOGIN_NS_PER_DIAL
+
+    def error(self) -> TenureError:
+        """The error of a caller whose deadline has passed while others dialled."""
+        if self._error is not None:
+            return self._error
+        hosts = "; ".join(f"{host}: no answer" for host in self.nodes.hosts)
+        return UnavailableError(f"cannot connect to any node ({hosts})", status="NOT_CONNECTED")
+
+    def note_login(self) -> None:
+        """A dial has reached a node with a leader."""
+        at_ns, (fastest_ns, seen_ns) = now_ns(), self._fastest
+        if self.nodes.login_ns <= fastest_ns or at_ns > seen_ns + _FASTEST_NS:
+            self._fastest = (self.nodes.login_ns, at_ns)
+        self._note_answer()
+
+    def note_failure(self, turn: Turn, attempts: int, error: TenureError | None) -> None:
+        """A dial has reached no node with a leader. It has no ``error`` if it has settled for
+        another node, or was interrupted. A lasting error, such as a wrong token, is an answer."""
+        if error is not None and not retryable(error):
+            return self._note_answer()
+        self._error = error or self._error
+        if self.searcher is turn:
+            self.failures += 1
+            each_ms = min(2 ** min(self.failures, 5), _PAUSE_MS_PER_ATTEMPT)
+            pause_ns = (attempts * each_ms + self.failures) * NS_PER_MS
+            self.next_search_ns = now_ns() + min(pause_ns, PAUSE_NS_MAX)
+        elif not self.failures:
+            self.failures = 1
+
+    def _note_answer(self) -> None:
+        self.answered_ns, self.failures, self.next_search_ns, self._error = now_ns(), 0, 0, None
+
+
+class Turn:
+    """The right of one dial to begin attempts. The dial must call ``step`` as long as it runs."""
+
+    def __init__(self, pace: Pace) -> None:
+        self._pace = pace
+        self._stamp = process_stamp()
+        self._stepped_ns = now_ns()
+        self._refused_ns = 0  # since when it has been held back
+
+    def step(self) -> None:
+        """Shows that the dial still runs."""
+        self._stepped_ns = now_ns()
+
+    def end(self) -> None:
+        """Lets another dial become the searcher."""
+        self._stepped_ns = 0
+
+    def is_held_back(self) -> bool:
+        """True if an attempt is due, and has not been allowed yet."""
+        return self._refused_ns > 0
+
+    def may_begin(self, is_first: bool) -> bool:
+        """True if the dial may begin an attempt now, or a balancer's round of attempts."""
+        pace, at_ns = self._pace, now_ns()
+        if not (is_first and not pace.is_in_doubt() or 0 < self._refused_ns <= pace.answered_ns):
+            searcher = pace.searcher or self
+            if at_ns < pace.next_search_ns or (searcher is not self and searcher._runs(at_ns)):
+                self._refused_ns = self._refused_ns or at_ns
+                return False
+            pace.searcher = self
+        self._refused_ns = 0
+        return True
+
+    def _runs(self, at_ns: int) -> bool:
+        return at_ns < self._stepped_ns + _STOPPED_NS and self._stamp == process_stamp()
