@@ -1,5 +1,5 @@
 """A real node behind names that change, a silent resolver and a slow link, and first connections
-during a fork or at exit."""
+in a crowd, during a fork or at exit."""
 
 import asyncio
 import contextlib
@@ -17,9 +17,12 @@ import pytest
 from harness import Cluster
 from keeper_bed import WAIT_S, wait_for
 from tenure import Client, UnavailableError, aio
+from tenure._internal.rpc.borrowers import Borrowers
 from tenure._internal.rpc.dial import Dial
+from tenure._internal.rpc.pace import Turn
 from tenure._internal.rpc.process import process_stamp
 from tenure._internal.rpc.tls import TlsStream
+from test_aio import until
 
 
 @pytest.fixture(scope="module")
@@ -282,3 +285,115 @@ def test_a_caller_that_is_held_up_until_its_deadline_still_sees_the_refusal(serv
     with socket.socket() as closed, pytest.raises(UnavailableError, match="Connection refused"):
         closed.bind(("127.0.0.1", 0))
         Client(url_of(served, f"127.0.0.1:{closed.getsockname()[1]}"), deadline_ms=500).hello()
+
+
+@pytest.fixture
+def stuck(served, link):
+    """A client of which many threads wait for connections that get no answer. New ones get one."""
+    path = link()
+    path.is_silent = True
+    client = Client(url_of(served, "%s:%d" % path.place), deadline_ms=60_000)
+    with client, ThreadPoolExecutor(20) as pool:
+        calls = [pool.submit(client.hello) for _ in range(20)]
+        wait_for(lambda: path.accepted, "the search begins")
+        path.is_silent = False
+        yield client
+        path.hang_up()
+    assert all(call.result() for call in calls)
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_does_not_wait_for_the_dials_of_its_parent(stuck):
+    if (child := os.fork()) == 0:
+        try:
+            os._exit(not stuck.hello(deadline_ms=WAIT_S * 1000))
+        finally:
+            os._exit(2)
+    assert os.waitpid(child, 0)[1] == 0
+
+
+def test_a_signal_handler_may_call_on_top_of_a_search(served, monkeypatch):
+    def handle(*arguments):
+        monkeypatch.undo()
+        assert client.hello()
+        return Dial._start(*arguments)
+
+    with Client(served.url(token_file=served.token), deadline_ms=20_000) as client:
+        monkeypatch.setattr(Dial, "_start", handle)
+        assert client.hello()
+
+
+def test_interrupts_that_skip_all_cleanup_do_not_block_the_queue(served, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    kept = []  # as a debugger keeps tracebacks
+    with Client(served.url(token_file=served.token), deadline_ms=20_000) as client:
+        with monkeypatch.context() as patch:
+            for owner, name in ((Dial, "_start"), (Turn, "end"), (Borrowers, "leave")):
+                patch.setattr(owner, name, interrupt)
+            patch.setattr("tenure._internal.rpc.pace._STOPPED_NS", 0)
+            for _ in range(4):
+                kept.append(pytest.raises(KeyboardInterrupt, client.hello))
+        assert client.hello()
+
+
+def test_a_stopped_event_loop_holds_up_no_other(served, link):
+    async def begin():
+        return [asyncio.create_task(client.queues()) for _ in range(20)]
+
+    path = link()
+    path.is_silent = True
+    client = aio.Client(url_of(served, "%s:%d" % path.place), deadline_ms=20_000)
+    with contextlib.closing(asyncio.new_event_loop()) as stopped:
+        calls = stopped.run_until_complete(begin())
+        stopped.run_until_complete(until(lambda: path.accepted))
+        path.is_silent = False
+        assert asyncio.run(client.hello()) and asyncio.run(client.hello())
+        assert path.accepted == 2
+        path.hang_up()
+        stopped.run_until_complete(asyncio.gather(*calls))
+        stopped.run_until_complete(client.close())
+
+
+CROWD = """
+import sys
+
+if sys.argv[2] == "gevent":
+    from gevent import monkey
+    monkey.patch_all()
+
+import threading, time, tenure
+
+def call():
+    try:
+        client.owner("a", deadline_ms=500)
+    except tenure.UnavailableError:
+        failed.append(1)
+
+client, dials, failed = tenure.Client(sys.argv[1], connections_idle_max=0), [], []
+client.hello(deadline_ms=20_000)
+print(flush=True)
+input()
+sys.addaudithook(lambda event, _: event == "socket.connect" and dials.append(time.monotonic()))
+threads = [threading.Thread(target=call) for _ in range(100)]
+for thread in threads:
+    thread.start()
+for thread in threads:
+    thread.join()
+print(len(failed), max(sum(0 <= other - one < 1 for other in dials) for one in dials))
+"""
+
+
+@pytest.mark.parametrize("kind", ["threads", "gevent"])
+def test_a_refusal_costs_a_crowd_few_dials(served, link, environment, kind):
+    if kind == "gevent":
+        pytest.importorskip("gevent")
+    path = link()
+    command = [sys.executable, "-c", CROWD, url_of(served, "%s:%d" % path.place), kind]
+    with subprocess.Popen(command, env=environment, text=True, stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE) as program:
+        program.stdout.readline()
+        path.close()
+        failed, dials = map(int, program.communicate("\n", 60)[0].split())
+    assert failed == 100 and dials <= 100

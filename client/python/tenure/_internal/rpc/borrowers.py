@@ -50,6 +50,11 @@ class Borrower:
         self.stepped_ns = 0  # when its dial has last taken a step
         self.has_left = False
 
+    def step(self) -> None:
+        """Shows that its dial still runs."""
+        self.stepped_ns = now_ns()
+        self.look()
+
 
 class Borrowers:
     """The callers of one pool in one event loop, or in all threads. It lasts while it has any."""

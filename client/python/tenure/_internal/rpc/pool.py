@@ -23,7 +23,7 @@ from tenure._internal.rpc.borrowers import Borrower, Borrowers, Rank
 from tenure._internal.rpc.call import retryable
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.login import TokenFile, log_in_locally
-from tenure._internal.rpc.process import fork_guard, now_ns, process_stamp
+from tenure._internal.rpc.process import fork_guard, process_stamp
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.slots import Lane, Lanes, LaneSlots, Slot, lanes_of, open_files_max
 from tenure._internal.rpc.sockets import connection_count, open_socket
@@ -110,7 +110,7 @@ class Pool:
         borrower = Borrower(rank, self.runtime.latch(), look)
 
         def has_idle() -> bool:
-            borrower.stepped_ns = now_ns()
+            borrower.step()
             return bool((is_background and self._spare) or self._idle)
 
         async def dial() -> Connection | TenureError:

@@ -1,0 +1,219 @@
+"""What many callers of one remote client cost in dials. The attempts are scripted, and lead to the
+node in memory. test_remote_paths.py has threads, signals and forks at a real node."""
+
+import asyncio
+import socket
+
+import pytest
+
+from tenure import DeniedError, InvalidError, UnavailableError, aio, now_ns
+from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.nodes import Node
+from tenure._internal.rpc.remote import Remote
+from tenure._internal.rpc.sockets import open_socket
+from tenure._internal.rpc.tasks import TASKS
+
+pytestmark = pytest.mark.pure
+
+LONG_MS = 600_000
+
+
+class Network:
+    """`state` is that of all three nodes: "up", "leaderless", "silent", "refusing" or "denying".
+    A silent attempt is never answered. `begun` has the time of each attempt."""
+
+    def __init__(self, world, token_file):
+        self.state, self.login_ms = "up", 4
+        self.begun, self.logins, self.open, self.open_max = [], 0, 0, 0
+        self.client = aio.Client(f"tenure://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"
+                                 f"?token_file={token_file}", deadline_ms=60_000)
+        self._world = world
+
+    def crowd(self, count, **options):
+        """Calls that are answered without a wait, and which share no connection."""
+        return [asyncio.create_task(self.client.queues(**options)) for _ in range(count)]
+
+    def busiest_second(self):
+        return max(sum(0 <= other - ms < 1000 for other in self.begun) for ms in self.begun)
+
+    def attempt(self, nodes, address):
+        state = self.state
+        self.begun.append(self._world.ms)
+        if state == "refusing":
+            return UnavailableError("refused", status="NOT_CONNECTED")
+        ours, theirs = socket.socketpair()
+        if state != "silent":
+            self._world.loop.call_later(self.login_ms / 1000, theirs.close)
+        self.open += 1
+        self.open_max = max(self.open_max, self.open)
+        with ours, theirs:
+            try:
+                yield ours, False
+            finally:
+                self.open -= 1
+        if state == "denying":
+            return DeniedError("wrong token", status="DENIED")
+        self.logins += 1
+        node = Node(address)
+        node.leaderless_ns = now_ns() if state == "leaderless" else 0
+        connection = Connection(open_socket(self._world.node.socket_path.encode()), TASKS)
+        return connection, nodes.meet(node, address.host.port)
+
+
+@pytest.fixture
+def network(world, tmp_path, monkeypatch):
+    (tmp_path / "token").write_text("tenure_" + "5e" * 32)
+    made = Network(world, tmp_path / "token")
+    monkeypatch.setattr(Remote, "_context", lambda *_: object())
+    monkeypatch.setattr(Remote, "_attempt", lambda own, *rest: made.attempt(own.nodes, rest[-1]))
+    yield made
+    world.loop.run_until_complete(world.end())
+    world.loop.run_until_complete(made.client.close())
+
+
+async def warm_up(network):
+    """The client has chosen a node, and has no connection."""
+    await network.client.hello()
+    await network.client.close()
+    network.begun.clear()
+
+
+@pytest.mark.parametrize("login_ms", [4, 300])
+@pytest.mark.parametrize("fault", ["silent", "refusing"])
+async def test_an_outage_costs_few_dials_from_its_first_second(world, network, fault, login_ms):
+    network.login_ms = login_ms
+    await warm_up(network)
+    network.state = fault
+    calls = network.crowd(100)
+    await world.at(2500)
+    assert network.busiest_second() <= (100 if login_ms > 4 else 60)
+    network.state = "up"
+    await asyncio.gather(*calls)
+    assert world.ms <= 2500 + 2000
+
+
+async def test_the_pauses_between_searches_grow(world, network):
+    network.state = "refusing"
+    calls = network.crowd(8)
+    await world.at(12_000)
+    first, last = (sum(ms // 1000 == second for ms in network.begun) for second in (0, 11))
+    assert 0 < last <= first // 2 <= 30
+    network.state = "up"
+    await asyncio.gather(*calls)
+    assert world.ms <= 12_000 + 1000
+
+
+async def test_nodes_without_a_leader_get_few_handshakes(world, network):
+    await warm_up(network)
+    network.state, world.node.fault = "leaderless", lambda _: 1000
+    calls = network.crowd(128)
+    await world.at(1000)
+    assert network.busiest_second() <= 60
+    await asyncio.gather(*calls)
+
+
+async def test_callers_prefer_a_connection_that_comes_back(world, network):
+    world.node.fault = lambda _: 2
+    await asyncio.gather(*network.crowd(500))
+    assert network.logins <= 50 and network.open_max <= 4
+
+
+async def test_a_lasting_crowd_gains_connections_slowly_once_it_has_plenty(world, network):
+    world.node.fault = lambda _: 1500
+    calls = network.crowd(128)
+    await world.at(1400)
+    assert 96 <= network.logins <= 96 + 14
+    await asyncio.gather(*calls)
+
+
+async def test_a_distant_node_gets_many_handshakes_at_once(world, network):
+    network.login_ms, world.node.fault = 300, lambda _: 100
+    await asyncio.gather(*network.crowd(200))
+    assert world.ms <= 1100  # as if all dialled at once
+
+
+async def test_waiters_get_a_connection_each_without_a_pause(world, network):
+    keys = [str(number) for number in range(150)]
+    await world.client("peer").claim_many(keys, ttl_ms=LONG_MS)
+    for key in keys:
+        asyncio.create_task(network.client.claim(key, ttl_ms=LONG_MS, wait_ms=9000))
+    await world.at(300)
+    assert network.logins == len(keys) and network.open_max <= 4
+
+
+@pytest.mark.parametrize("kind", ["explicit", "lock"])
+async def test_a_renewal_does_not_wait_for_the_dials_of_a_crowd(world, network, kind):
+    pool = network.client._pool
+    await network.client.claim("a", ttl_ms=LONG_MS)
+    lock = network.client.lock("b", ttl_ms=900)
+    await lock.acquire()
+    await network.client.close()
+    pool._spare.pop().close()
+    await world.at(200)
+    network.state = "silent"
+    network.crowd(100)
+    await world.at(201)
+    network.state = "up"
+    if kind == "explicit":
+        assert await network.client.renew("a", ttl_ms=LONG_MS)
+    await world.at(210 if kind == "explicit" else 400)
+    assert len(world.node.times("renew")) == 1 and network.open_max <= 5
+    await lock.release()
+
+
+async def test_cancelled_dials_leave_their_turns_to_the_others(world, network):
+    await warm_up(network)
+    network.state = "silent"
+    cancelled, others = network.crowd(10), network.crowd(10)
+    await world.at(600)
+    network.state = "up"
+    for call in cancelled:
+        call.cancel()
+    await asyncio.gather(*others)
+    assert world.ms <= 700 and network.open == 0
+
+
+async def test_a_connection_that_is_handed_to_a_cancelled_caller_is_not_lost(world, network):
+    await network.client.hello()
+    pool, network.state = network.client._pool, "silent"
+    connection = pool._idle.pop()
+    calls = network.crowd(6)
+    await world.at(100)
+    pool.give(connection)
+    calls[4].cancel()
+    await calls[5]
+    assert world.ms == 100 and calls[4].cancelled()
+
+
+async def test_callers_whose_dials_hang_take_a_connection_that_has_become_idle(world, network):
+    await network.client.hello()
+    network.state, world.node.fault = "silent", lambda _: 10
+    await asyncio.gather(*network.crowd(20))
+    assert world.ms <= 1000
+
+
+@pytest.mark.parametrize("fault, text", [("silent", "no answer"), ("refusing", "refused")])
+async def test_each_caller_learns_the_cause_at_its_own_deadline(world, network, fault, text):
+    network.state = fault
+    network.crowd(8)
+    errors = await asyncio.gather(*network.crowd(50, deadline_ms=200), return_exceptions=True)
+    assert all(isinstance(error, UnavailableError) and text in str(error) for error in errors)
+    assert 190 <= world.ms <= 200
+
+
+async def test_a_wrong_token_is_denied_to_each_caller_without_a_pause(world, network):
+    network.state = "denying"
+    errors = await asyncio.gather(*network.crowd(100), return_exceptions=True)
+    assert {type(error) for error in errors} == {DeniedError}
+    assert world.ms <= 100 * network.login_ms
+
+
+async def test_a_shutdown_ends_the_waits_that_are_queued_for_a_connection(world, network):
+    network.state = "silent"
+    network.crowd(4)
+    waits = [asyncio.create_task(network.client.claim(str(number), ttl_ms=LONG_MS, wait_ms=9000))
+             for number in range(5)]
+    await world.at(100)
+    network.client._pool.waits.cancel()
+    errors = await asyncio.gather(*waits, return_exceptions=True)
+    assert {type(error) for error in errors} == {InvalidError} and world.ms <= 1100
