@@ -122,7 +122,7 @@ async def test_a_lasting_crowd_gains_connections_slowly_once_it_has_plenty(world
     world.node.fault = lambda _: 1500
     calls = network.crowd(128)
     await world.at(1400)
-    assert 96 <= network.logins <= 96 + 14
+    assert 112 <= network.logins <= 112 + 6
     await asyncio.gather(*calls)
 
 
@@ -130,6 +130,26 @@ async def test_a_distant_node_gets_many_handshakes_at_once(world, network):
     network.login_ms, world.node.fault = 300, lambda _: 100
     await asyncio.gather(*network.crowd(200))
     assert world.ms <= 1100  # as if all dialled at once
+
+
+async def test_a_client_notices_that_its_node_has_become_distant(world, network):
+    await asyncio.gather(*network.crowd(20))
+    await network.client.close()
+    network.login_ms, world.node.fault = 300, lambda _: 1000
+    network.crowd(100)
+    await world.at(700)
+    assert network.open_max >= 64
+
+
+async def test_a_slow_program_does_not_take_its_node_for_a_distant_one(world, network):
+    def attempt_slowly(*arguments):
+        world.now_ns += 50 * 10**6  # Other threads have the processor.
+        return (yield from attempt(*arguments))
+
+    attempt, network.attempt, world.node.fault = network.attempt, attempt_slowly, lambda _: 5000
+    network.login_ms = 0
+    await asyncio.gather(*network.crowd(50))
+    assert network.open_max <= 4
 
 
 async def test_waiters_get_a_connection_each_without_a_pause(world, network):

@@ -22,8 +22,8 @@ from tenure.errors import TenureError
 
 _DIALS_MIN = 4
 _DIALS_MAX = 64  # and one more for each that succeeds, since an outage may have begun unnoticed
-_PLENTY = 96  # connections for calls that do not wait. Their dials are spread out from then on.
-_SPREAD_NS = 400 * NS_PER_MS  # in which as many begin as may run at once
+_PLENTY = 112  # connections for calls that do not wait. A distant node needs more.
+_GROWTH_NS = 250 * NS_PER_MS  # between the dials of such calls, once they have plenty
 _LOOK_NS = 1000 * NS_PER_MS
 
 
@@ -119,7 +119,8 @@ class Borrowers:
         """Wakes the callers that may dial now."""
         at_ns = now_ns()
         ranks = [one.rank for one in self._dialing.copy() if at_ns < one.stepped_ns + _LOOK_NS]
-        width = max(_DIALS_MIN, min(self._pace.useful_dials(), _DIALS_MAX + len(self._made)))
+        useful = self._pace.useful_dials()
+        width = max(_DIALS_MIN, min(useful, _DIALS_MAX + len(self._made)))
         for rank, queue in self._queues.items():
             while (len(ranks) < width or rank not in ranks) and (first := _first(queue)):
                 if Rank.RENEWAL < rank < Rank.WAIT and at_ns < self._next_dial_ns:
@@ -128,12 +129,12 @@ class Borrowers:
                     first.stepped_ns, self._dialing[first] = at_ns, True
                     first.woken.open()
                     ranks.append(rank)
-                    if rank < Rank.WAIT and self._has_plenty(ranks):
-                        self._next_dial_ns = at_ns + _SPREAD_NS // width
+                    if rank < Rank.WAIT and self._short_count(ranks) >= max(_PLENTY, 2 * useful):
+                        self._next_dial_ns = at_ns + _GROWTH_NS
 
-    def _has_plenty(self, dialing: list[Rank]) -> bool:
-        count = sum(rank < Rank.WAIT for rank in dialing) + sum(map(_comes_back_soon, self._made))
-        return count >= _PLENTY
+    def _short_count(self, dialing: list[Rank]) -> int:
+        """How many connections the calls that do not wait have, or are opening."""
+        return sum(rank < Rank.WAIT for rank in dialing) + sum(map(_comes_back_soon, self._made))
 
 
 def _comes_back_soon(connection: Connection) -> bool:

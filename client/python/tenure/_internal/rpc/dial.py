@@ -47,6 +47,8 @@ class _Pending:
     address: Address
     begun_ns: int
     awaited: tuple[socket.socket, bool] | None = None
+    looked_ns: int = 0  # when it last advanced, or was found waiting
+    waited_ns: int = 0  # for the node, at least. A delay of this process does not count.
 
 
 class Dial:
@@ -185,12 +187,16 @@ class Dial:
     def _step(self, chosen: Node | None) -> Login | TenureError | None:
         """Advances each attempt. Returns None unless one of them has decided the search."""
         for attempt, pending in list(self._pending.items()):
+            at_ns = now_ns()
             if pending.awaited is not None and not is_ready(*pending.awaited):
+                pending.waited_ns += at_ns - pending.looked_ns
+                pending.looked_ns = at_ns
                 continue
             self._moved_ns = now_ns()
             try:
                 with fork_guard():
                     pending.awaited = next(attempt)
+                pending.looked_ns = now_ns()
                 continue
             except StopIteration as end:
                 made: Login | TenureError = end.value
@@ -205,6 +211,7 @@ class Dial:
                 self._leaderless[attempt] = made
             else:
                 self._nodes.login_ns = now_ns() - pending.begun_ns
+                self._nodes.waits_ns.append(pending.waited_ns)
                 self._nodes.choose(made[1])
                 return made
             self._nodes.pass_over(pending.address)

@@ -11,6 +11,7 @@ import contextlib
 import socket
 import threading
 import weakref
+from collections import deque
 from typing import Any, Iterable, NamedTuple
 
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, private_random, process_stamp
@@ -127,6 +128,8 @@ class Nodes:
         self.chosen: Node | None = None
         self.login_ns = 0
         """How long the last connection that was chosen took to open."""
+        self.waits_ns: deque[int] = deque(maxlen=5)
+        """How long the last few such connections spent waiting for their node."""
         self.failed_ns = 0
         """When a connection last broke or was given up."""
         self.calm_ns = 0

@@ -22,8 +22,7 @@ if TYPE_CHECKING:
 
 _STOPPED_NS = 250 * NS_PER_MS  # A searcher that runs takes a step every 20 ms.
 _PAUSE_MS_PER_ATTEMPT = 25  # So a lasting outage costs 40 attempts a second at most.
-_LOGIN_NS_PER_DIAL = 2 * NS_PER_MS  # about the processor time of a handshake
-_FASTEST_NS = 3000 * NS_PER_MS  # for which the fastest login stands for the node's distance
+_HANDSHAKE_NS = 2 * NS_PER_MS  # of processor time
 
 
 class Pace:
@@ -38,7 +37,6 @@ class Pace:
         """How many searches have failed since then. It is 1 at least if any dial has."""
         self.next_search_ns = 0
         self._error: TenureError | None = None  # of the last dial that has failed since then
-        self._fastest = (0, 0)  # how long the fastest of the recent logins took, and when
 
     def is_in_doubt(self) -> bool:
         """True unless the chosen node is known to answer, and to have a leader."""
@@ -48,9 +46,10 @@ class Pace:
         return node.has_closed or bool(node.leaderless_ns) or node.is_silent()
 
     def useful_dials(self) -> int:
-        """How many handshakes at once fill the time that one spends on the network. More would only
-        slow each other down. The fastest login is the one that load has slowed the least."""
-        return 0 if self.is_in_doubt() else self._fastest[0] // _LOGIN_NS_PER_DIAL
+        """How many handshakes fit into the time for which one waits for its node. More at once
+        would only slow each other down."""
+        waits_ns = sorted(self.nodes.waits_ns.copy()) or [0]
+        return 0 if self.is_in_doubt() else waits_ns[(len(waits_ns) - 1) // 2] // _HANDSHAKE_NS
 
     def error(self) -> TenureError:
         """The error of a caller whose deadline has passed while others dialled."""
@@ -59,18 +58,15 @@ class Pace:
         hosts = "; ".join(f"{host}: no answer" for host in self.nodes.hosts)
         return UnavailableError(f"cannot connect to any node ({hosts})", status="NOT_CONNECTED")
 
-    def note_login(self) -> None:
+    def note_answer(self) -> None:
         """A dial has reached a node with a leader."""
-        at_ns, (fastest_ns, seen_ns) = now_ns(), self._fastest
-        if self.nodes.login_ns <= fastest_ns or at_ns > seen_ns + _FASTEST_NS:
-            self._fastest = (self.nodes.login_ns, at_ns)
-        self._note_answer()
+        self.answered_ns, self.failures, self.next_search_ns, self._error = now_ns(), 0, 0, None
 
     def note_failure(self, turn: Turn, attempts: int, error: TenureError | None) -> None:
         """A dial has reached no node with a leader. It has no ``error`` if it has settled for
         another node, or was interrupted. A lasting error, such as a wrong token, is an answer."""
         if error is not None and not retryable(error):
-            return self._note_answer()
+            return self.note_answer()
         self._error = error or self._error
         if self.searcher is turn:
             self.failures += 1
@@ -79,9 +75,6 @@ class Pace:
             self.next_search_ns = now_ns() + min(pause_ns, PAUSE_NS_MAX)
         elif not self.failures:
             self.failures = 1
-
-    def _note_answer(self) -> None:
-        self.answered_ns, self.failures, self.next_search_ns, self._error = now_ns(), 0, 0, None
 
 
 class Turn:
