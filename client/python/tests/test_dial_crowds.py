@@ -205,6 +205,24 @@ async def test_a_connection_that_is_handed_to_a_cancelled_caller_is_not_lost(wor
     assert world.ms == 100 and calls[4].cancelled()
 
 
+async def test_a_caller_goes_on_if_the_one_that_would_wake_it_is_interrupted(world, network):
+    def interrupt():
+        del woken.open
+        raise KeyboardInterrupt
+
+    await network.client.hello()
+    pool, network.state = network.client._pool, "silent"
+    connection = pool._idle.pop()
+    calls = network.crowd(5)
+    await world.at(100)
+    [borrowers] = pool._borrowers.values()
+    [woken] = (one.woken for queue in borrowers._queues.values() for one in queue)
+    woken.open = interrupt
+    pytest.raises(KeyboardInterrupt, pool.give, connection)
+    await calls[4]
+    assert world.ms <= 1100
+
+
 async def test_callers_whose_dials_hang_take_a_connection_that_has_become_idle(world, network):
     await network.client.hello()
     network.state, world.node.fault = "silent", lambda _: 10

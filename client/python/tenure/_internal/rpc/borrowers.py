@@ -25,6 +25,7 @@ _DIALS_MAX = 64  # and one more for each that succeeds, since an outage may have
 _PLENTY = 112  # connections for calls that do not wait. A distant node needs more.
 _GROWTH_NS = 250 * NS_PER_MS  # between the dials of such calls, once they have plenty
 _LOOK_NS = 1000 * NS_PER_MS
+_WAKE_NS = 50 * NS_PER_MS
 
 
 class Rank(enum.IntEnum):
@@ -71,15 +72,18 @@ class Borrowers:
     ) -> Connection | TenureError:
         """Returns a connection that has come back, or what ``dial`` returns. The caller must
         ``leave`` in any case."""
-        self._queues[borrower.rank][borrower] = True
+        queue = self._queues[borrower.rank]
+        queue[borrower] = True
         self._admit()
-        while not borrower.woken.is_open:
+        while borrower in queue:
             if now_ns() >= (deadline_ns := borrower.look()):
                 return self._pace.error() if self._is_stuck() else not_submitted()
             if not await borrower.woken.wait(min(deadline_ns, now_ns() + _LOOK_NS)):
                 if not borrower.woken.is_ours:  # A signal handler has forked.
                     return not_connected()
                 self._admit()
+        # The thread that has removed this caller may be interrupted before it wakes it.
+        await borrower.woken.wait(min(borrower.look(), now_ns() + _WAKE_NS))
         if (handed := borrower.handed.pop(None, None)) is not None:
             if handed.is_fit(False):
                 return handed

@@ -104,9 +104,9 @@ class Pool:
     async def connect(self, rank: Rank, look: Callable[[], int]) -> Connection | TenureError:
         """A connection for a caller that has found none idle, or why there is none. ``look``
         returns the caller's deadline. It runs at least once a second, and may raise."""
-        if (remote := self.remote) is None:
+        if self.remote is None:
             return await self._connect_locally(look())
-        stamp, is_background = process_stamp(), rank is Rank.BACKGROUND
+        remote, stamp, is_background = self.remote, process_stamp(), rank is Rank.BACKGROUND
         borrower = Borrower(rank, self.runtime.latch(), look)
 
         def has_idle() -> bool:
