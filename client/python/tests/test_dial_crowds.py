@@ -24,6 +24,7 @@ class Network:
 
     def __init__(self, world, token_file):
         self.state, self.login_ms = "up", 4
+        self.load_ms = 0  # by which each open attempt slows a new one
         self.begun, self.logins, self.open, self.open_max = [], 0, 0, 0
         self.client = aio.Client(f"tenure://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"
                                  f"?token_file={token_file}", deadline_ms=60_000)
@@ -43,7 +44,8 @@ class Network:
             return UnavailableError("refused", status="NOT_CONNECTED")
         ours, theirs = socket.socketpair()
         if state != "silent":
-            self._world.loop.call_later(self.login_ms / 1000, theirs.close)
+            self._world.loop.call_later((self.login_ms + self.open * self.load_ms) / 1000,
+                                        theirs.close)
         self.open += 1
         self.open_max = max(self.open_max, self.open)
         with ours, theirs:
@@ -150,6 +152,23 @@ async def test_a_slow_program_does_not_take_its_node_for_a_distant_one(world, ne
     network.login_ms = 0
     await asyncio.gather(*network.crowd(50))
     assert network.open_max <= 4
+
+
+async def test_a_node_that_handshakes_slow_down_does_not_get_more_of_them(world, network):
+    network.login_ms, network.load_ms, world.node.fault = 15, 15, lambda _: 5000
+    await asyncio.gather(*network.crowd(100))
+    assert network.open_max <= 16
+
+
+async def test_hung_dials_do_not_all_move_to_the_node_that_has_answered(world, network):
+    network.login_ms = 300
+    await warm_up(network)
+    network.state = "silent"
+    calls = network.crowd(60)
+    await world.at(700)
+    network.state, network.login_ms, network.logins = "up", 4, 0
+    await asyncio.gather(*calls)
+    assert network.logins <= 30
 
 
 async def test_waiters_get_a_connection_each_without_a_pause(world, network):

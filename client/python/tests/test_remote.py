@@ -369,6 +369,16 @@ def test_a_lost_reply_closes_the_channel_and_harmless_writes_are_repeated(url, s
         assert client.take("c", ttl_ms=LONG_MS) and channels.current() != first
 
 
+def test_the_connection_that_has_closed_a_channel_serves_the_next_call(
+        url, space, lose_reply, monkeypatch):
+    with Client(url, namespace=space, deadline_ms=30_000) as client:
+        client.hello()
+        opened, begin = [], RemoteConnection.open
+        monkeypatch.setattr(RemoteConnection, "open", lambda new: opened.append(1) or begin(new))
+        lose_reply()
+        assert client.claim("a", ttl_ms=LONG_MS) and len(opened) == 1
+
+
 @pytest.mark.parametrize("verb, arguments, ttl_ms, waits", [
     ("take", {"ttl_ms": LONG_MS}, LONG_MS + 1, True),
     ("take", {"ttl_ms": LONG_MS}, LONG_MS, False),

@@ -42,7 +42,9 @@ class Channel(NamedTuple):
 class Channels:
     """The channels of one client in one process. Threads and event loops share them."""
 
-    def __init__(self) -> None:
+    def __init__(self, give: Callable[[Connection], None] = Connection.close) -> None:
+        """``give`` takes the connection of a worker that has ended."""
+        self._give = give
         self.stamp = process_stamp()
         self.clock_ms = 0
         """The cluster's clock in the latest reply."""
@@ -152,7 +154,7 @@ class Channels:
             self._error = None
         finally:
             if connection is not None:
-                connection.close()
+                self._give(connection)
 
     async def _close_on(
         self, connection: Connection, channels: list[Channel], end_ns: int

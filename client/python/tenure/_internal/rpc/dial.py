@@ -31,6 +31,7 @@ SEARCH_NS = 10_000 * NS_PER_MS
 
 _BALANCERS_MAX = 2  # More addresses are taken to be the nodes' own.
 _REDIALS_MAX = 128
+_UNCROWDED_MAX = 8  # attempts of a client at once
 _ELECTION_ATTEMPTS_MAX = 16  # If two nodes have no leader, probably none has.
 
 Login = tuple[Connection, Node]
@@ -46,6 +47,7 @@ class UntrustedError(DeniedError):
 class _Pending:
     address: Address
     begun_ns: int
+    is_crowded: bool
     awaited: tuple[socket.socket, bool] | None = None
     looked_ns: int = 0  # when it last advanced, or was found waiting
     waited_ns: int = 0  # for the node, at least. A delay of this process does not count.
@@ -105,7 +107,7 @@ class Dial:
         # the next one sees the result.
         if now_ns() >= end_ns and (found := self._step(None) or self._step(None)) is not None:
             return found
-        if needs_leader or not self._leaderless:
+        if needs_leader or not (self._leaderless and is_needed()):
             return self._summary()
         login = self._leaderless.pop(next(iter(self._leaderless)))
         self._nodes.choose(login[1])
@@ -128,6 +130,10 @@ class Dial:
                     return self._leaderless.pop(attempt)
                 connection.check_node(now_ns())
         return None
+
+    def is_waiting(self) -> bool:
+        """True if one of its attempts is under way."""
+        return bool(self._pending)
 
     def has_balancer(self) -> bool:
         """True if the search has dialled one of few addresses more than once."""
@@ -177,7 +183,8 @@ class Dial:
         for slow in {one.address for one in self._pending.values()}:
             self._nodes.pass_over(slow)
         attempt = self._begin(address)
-        self._pending[attempt] = _Pending(address, now_ns())
+        self._nodes.attempts.add(attempt)
+        self._pending[attempt] = _Pending(address, now_ns(), self._is_crowded())
         self.begun.append(address)
         if len({one.address for one in self._pending.values()}) > _BALANCERS_MAX:
             doublings = len(self._pending) - _BALANCERS_MAX
@@ -211,11 +218,16 @@ class Dial:
                 self._leaderless[attempt] = made
             else:
                 self._nodes.login_ns = now_ns() - pending.begun_ns
-                self._nodes.waits_ns.append(pending.waited_ns)
+                if not (pending.is_crowded or self._is_crowded()):
+                    self._nodes.waits_ns.append(pending.waited_ns)
                 self._nodes.choose(made[1])
                 return made
             self._nodes.pass_over(pending.address)
         return None
+
+    def _is_crowded(self) -> bool:
+        """True if the client's other attempts may slow one down, so that it shows no distance."""
+        return len(self._nodes.attempts) > _UNCROWDED_MAX
 
     def _summary(self) -> TenureError:
         """One error that names each host's. A call retries it if that can help with any host."""

@@ -129,7 +129,9 @@ class Nodes:
         self.login_ns = 0
         """How long the last connection that was chosen took to open."""
         self.waits_ns: deque[int] = deque(maxlen=5)
-        """How long the last few such connections spent waiting for their node."""
+        """How long the last few such connections waited for their node, beside few others."""
+        self.attempts: weakref.WeakSet[object] = weakref.WeakSet()
+        """Those that all searches have open."""
         self.failed_ns = 0
         """When a connection last broke or was given up."""
         self.calm_ns = 0

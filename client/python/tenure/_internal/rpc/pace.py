@@ -1,8 +1,8 @@
 """Decides when a client's dials may begin an attempt, so that an outage costs one search.
 
 While the chosen node answers, each dial may try it once. Any other attempt is left to one dial, the
-searcher, and a pause follows each search that has failed. When some dial has been answered, each
-of those that were held back may make one attempt.
+searcher, and a pause follows each search that has failed. When some dial has been answered,
+those that were held back make their first attempt, or give up the one that hangs.
 
 Threads, event loops and signal handlers share this without a lock. A dial that is held back keeps
 asking, and a searcher that has stopped is replaced. So an interrupt or a stopped event loop cannot
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _STOPPED_NS = 250 * NS_PER_MS  # A searcher that runs takes a step every 20 ms.
 _PAUSE_MS_PER_ATTEMPT = 25  # So a lasting outage costs 40 attempts a second at most.
-_HANDSHAKE_NS = 2 * NS_PER_MS  # of processor time
+_NEAR_NS = 24 * NS_PER_MS  # A login that waits so long for its node gains nothing from a second.
 
 
 class Pace:
@@ -46,10 +46,15 @@ class Pace:
         return node.has_closed or bool(node.leaderless_ns) or node.is_silent()
 
     def useful_dials(self) -> int:
-        """How many handshakes fit into the time for which one waits for its node. More at once
-        would only slow each other down."""
-        waits_ns = sorted(self.nodes.waits_ns.copy()) or [0]
-        return 0 if self.is_in_doubt() else waits_ns[(len(waits_ns) - 1) // 2] // _HANDSHAKE_NS
+        """How many handshakes to make at once. At a distant node they overlap, and at a busy one
+        they slow each other down. A short wait is more often due to load, so the number grows with
+        the square of the wait: to about 150 at a round trip of 100 ms. It falls again as far as
+        the last login took longer than that wait."""
+        waits_ns = sorted(self.nodes.waits_ns.copy())
+        if self.is_in_doubt() or not waits_ns:
+            return 0
+        wait_ns = waits_ns[(len(waits_ns) - 1) // 2]
+        return wait_ns**3 // (_NEAR_NS**2 * max(self.nodes.login_ns, wait_ns, 1))
 
     def error(self) -> TenureError:
         """The error of a caller whose deadline has passed while others dialled."""
@@ -98,10 +103,14 @@ class Turn:
         """True if an attempt is due, and has not been allowed yet."""
         return self._refused_ns > 0
 
+    def is_overtaken(self) -> bool:
+        """True if another dial has been answered while this one was held back."""
+        return 0 < self._refused_ns <= self._pace.answered_ns
+
     def may_begin(self, is_first: bool) -> bool:
         """True if the dial may begin an attempt now, or a balancer's round of attempts."""
         pace, at_ns = self._pace, now_ns()
-        if not (is_first and not pace.is_in_doubt() or 0 < self._refused_ns <= pace.answered_ns):
+        if not (is_first and (self.is_overtaken() or not pace.is_in_doubt())):
             searcher = pace.searcher or self
             if at_ns < pace.next_search_ns or (searcher is not self and searcher._runs(at_ns)):
                 self._refused_ns = self._refused_ns or at_ns

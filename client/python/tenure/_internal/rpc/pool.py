@@ -179,11 +179,15 @@ class Pool:
         return count > self._uncrowded_count
 
     def adopt(self, connection: Connection) -> None:
-        """Takes the connection that a failover has found, so that a renewal need not dial."""
+        """Takes the connection of a worker, such as a failover, so that a renewal need not dial."""
         if self._is_closed or connection.runtime is not self.runtime:
             connection.close()
         else:
             self.give(connection, is_spare=True)
+
+    def lend(self, runtime: Runtime) -> Connection | None:
+        """An idle connection for a worker of that runtime."""
+        return self.take(process_stamp()) if runtime is self.runtime else None
 
     def lanes(self, stamp: object) -> Lanes:
         """The lanes to this node for the caller, whose process has that stamp."""
@@ -241,7 +245,7 @@ def _new_remote(url: Url, pool: Pool) -> Remote:
     with fork_guard():
         from tenure._internal.rpc.remote import Remote  # A local client does without ``ssl``.
 
-    return Remote(url, weakref.WeakMethod(pool.adopt))
+    return Remote(url, weakref.ref(pool))
 
 
 def _pop(pop: Callable[[], Connection]) -> Connection | None:
