@@ -3,14 +3,16 @@
 import asyncio
 import subprocess
 import sys
+import threading
 import time
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from keeper_bed import LONG_MS
-from tenure import aio
+from harness import Cluster
+from keeper_bed import LONG_MS, wait_for
+from tenure import Client, aio
 from tenure._internal.lease.releasing import Release
 from tenure._internal.rpc import slots, waiting
 
@@ -40,16 +42,48 @@ def test_a_crowd_on_one_key_costs_a_keeper_linear_work(node, space, monkeypatch)
     assert 60 <= len(tries) <= 5 * 60
 
 
+@pytest.mark.slow
+def test_few_threads_of_a_crowd_wait_at_the_network_port_through_a_restart(monkeypatch):
+    """test_lines.py has the order and the pace, in virtual time."""
+    async def record(waiter, request, *how):
+        if (request.wait_ms or 0) > 1 and not is_released:
+            at_node.add(request.owner)
+        asked.add(request.owner)
+        await ask(waiter, request, *how)
+
+    def lock():
+        with client.lock("box", ttl_ms=LONG_MS, fair=True) as lease:
+            tokens.append(lease.token)
+
+    asked, at_node, tokens, is_released, ask = set(), set(), [], False, waiting._Waiter._ask
+    monkeypatch.setattr(waiting._Waiter, "_ask", record)
+    crowd = [threading.Thread(target=lock, daemon=True) for _ in range(100)]
+    with Cluster(1, with_api=True) as cluster:
+        with Client(cluster.url(token_file=cluster.token_file()), deadline_ms=60_000) as client:
+            client.claim("box", ttl_ms=LONG_MS)
+            for thread in crowd:
+                thread.start()
+            wait_for(lambda: len(asked) == len(crowd), "all wait")
+            cluster.nodes[0].kill()
+            cluster.restart(cluster.nodes[0])
+            assert client.owner("box") is not None
+            is_released = True
+            client.release("box")
+            for thread in crowd:
+                thread.join(60)
+    assert len(at_node) <= 70 and len(set(tokens)) == len(crowd)
+
+
 @pytest.fixture
 def asks(monkeypatch) -> list[str]:
     """Leaves one place at the node, and returns the owners of the calls that waiters make.
 
     A poll counts once it is answered, because calls on two connections can overtake each other."""
-    async def record(waiter, request, has_slot):
+    async def record(waiter, request, *how):
         is_poll = (request.wait_ms or 0) <= 1
         if not is_poll:
             owners.append(request.owner)
-        await ask(waiter, request, has_slot)
+        await ask(waiter, request, *how)
         if is_poll:
             owners.append(request.owner)
 

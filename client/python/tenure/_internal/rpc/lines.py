@@ -1,57 +1,191 @@
-"""Orders the waiters that poll for the same thing, so that only the first of them polls often.
+"""Orders the waiters that ask for the same thing, so that only the next few need a connection.
 
 The cluster grants equal calls of ``acquire`` in the order of their tickets. A reply names no
-ticket, but the refusal that drew it has a position. A ``take`` or ``claim`` has no ticket, so one
-refusal holds for all equal calls but those of the key's holder.
+ticket, but the refusal that drew it has a position, which is the member's rank. A ``take`` or
+``claim`` has no ticket, and is ranked by its first refusal. A member with a ticket is one of these:
 
-There is no lock, as in ``slots``. A race can only make a waiter poll once more or once less.
+    sure      Its ticket is as old as its rank says.
+    doubtful  Its ticket may be newer, since it was drawn in a wait at the node or a call was lost.
+    lapsed    Its ticket may be gone. Such members ask one after another, which keeps their order.
+
+A member keeps its rank when its ticket has expired. Those behind it give theirs up and draw again.
+
+The front of a line waits at the node. It has the first sure members, and the doubtful ones among
+them. So it has the oldest ticket, whatever has become of the doubtful ones.
+
+There is no lock, as in ``slots``. A race can only make a waiter ask once more, or a second late.
 """
 
 from __future__ import annotations
 
+import itertools
+import sys
 import weakref
-from itertools import islice
-from typing import Iterator, Protocol
+from itertools import dropwhile, islice
+from typing import Callable, Iterator
 
-from tenure._internal.rpc.process import now_ns
-from tenure.results import Position
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
+
+Rank = tuple[int, int]
+_Entry = tuple[Rank, int, str | None, "weakref.ref[Member]"]  # rank, arrival, owner
+
+_LAST: Rank = (sys.maxsize, 0)
+_SPARE = 8  # At the network port, so many more wait at the node than the key has places.
+_DOUBTFUL_SPARE = 32  # as many as one failure leaves: a front, and the polls that were under way
+_PLACES_IN_TROUBLE = 16  # After a failure, each member of the front costs a handshake.
+_TROUBLE_NS = 30_000 * NS_PER_MS
+_TURNS_MAX = 16  # as many as there are slots for polls
+_CALLS_MAX = 4  # When a member leaves, so many poll at once if the key has several places.
+
+_next_number = itertools.count().__next__
 
 
-class Sleeper(Protocol):
-    """What a line needs of a waiter's slot."""
+class Member:
+    """What a line knows of a waiter."""
 
-    def wake(self) -> None: ...
+    rank: Rank | None = None  # None until it has asked
+    entry: _Entry | None = None
+    is_doubtful = False
+    is_front = False  # It may wait at the node.
+    is_at_node = False
+    lapse_ns = NEVER_NS
+    expiry_ms: int | None = None  # of its ticket by the cluster's clock, if known; 0: withdrawn
+    must_withdraw = False
+    calls = 0  # how often the line has told it to poll
+
+    def __init__(self, owner: str | None, key: str, wake: Callable[[], None]) -> None:
+        self.owner, self.key, self.wake = owner, key, wake
+
+    def call(self) -> None:
+        """Tells it to poll now."""
+        self.calls += 1
+        self.wake()
 
 
 class Line:
-    """The waiters of one lane with equal requests, each known by its place in that lane."""
+    """The waiters of one lane with equal requests, of which ``places`` can be granted at once."""
 
-    def __init__(self) -> None:
+    def __init__(self, places: int, has_tickets: bool, is_remote: bool) -> None:
+        self.places, self._is_remote = places, is_remote
+        self.turns = min(places, _TURNS_MAX) if is_remote else 1  # lapsed members that ask at once
+        # A node serves claims in their order of arrival, so they go there one at a time.
+        self._spare = _SPARE if has_tickets else 0
         # The references are weak so that an interrupt on the way out cannot block the line.
-        self._members: list[tuple[int, int, int, weakref.ref[Sleeper]]] = []
-        self.moved_ns = 0  # when the first member last left
-        self.refused_ns = 0  # when a member was last refused
-        self.holder: str | None = None  # the owner that this refusal named
+        self._entries: list[_Entry] = []
+        self._first: _Entry | None = None
+        self.latest: Rank = (0, 0)  # the highest rank so far
+        self.may_have_lapsed = False  # saves a search while no member has lapsed
+        self.arranged_ns = self.moved_ns = now_ns()
+        self._trouble_end_ns = 0
 
     def __len__(self) -> int:
-        return len(self._members)
+        return len(self._entries)
 
-    def join(self, slot: Sleeper, refused_at: Position) -> None:
-        self._members.append((refused_at.index, refused_at.place, id(slot), weakref.ref(slot)))
-        self._members.sort()
+    def put(self, member: Member) -> None:
+        """Adds a member, or moves it to the rank that it has just got."""
+        self.remove(member)
+        member.entry = (member.rank or _LAST, _next_number(), member.owner, weakref.ref(member))
+        self._entries.append(member.entry)
+        self._entries.sort()
+        self.latest = max(self.latest, member.rank or self.latest)
 
-    def first(self) -> Sleeper | None:
-        return next(self._slots(), None)
+    def remove(self, member: Member) -> None:
+        """Takes a member out, and wakes nobody."""
+        entry, member.entry = member.entry, None
+        if entry is not None and entry in self._entries:
+            self._entries.remove(entry)
 
-    def leave(self, slot: Sleeper, width: int) -> None:
-        """Wakes the first ``width`` members. It looks for them after the removal, so that of two
-        threads that leave at once, one finds the new first."""
-        if self.first() is slot:
+    def leave(self, member: Member) -> None:
+        """Looks for successors after the removal, so that of two threads that leave at once, one
+        finds them."""
+        was_ahead = member.is_front or self.is_first(member)
+        self.remove(member)
+        if self._entries:
+            self.arrange()
+        if self._entries and was_ahead:
             self.moved_ns = now_ns()
-        for member in [member for member in self._members.copy() if member[-1]() is slot]:
-            self._members.remove(member)
-        for front in islice(self._slots(), width):
-            front.wake()
+            for one in islice(self._sure(), min(self.places, _CALLS_MAX)):
+                one.call()
 
-    def _slots(self) -> Iterator[Sleeper]:
-        return filter(None, (member[-1]() for member in self._members.copy()))
+    def call_owner(self, key: str, owner: str | None) -> None:
+        """The owner of a key is granted it again, wherever in the line it waits."""
+        for member in [entry[-1]() for entry in self._entries.copy() if entry[2] == owner]:
+            if member is not None and member.key == key:
+                member.call()
+
+    def requeue_behind(self, member: Member, clock_ms: int) -> None:
+        """That member has just drawn a new ticket. Those that may have drawn beside it are spared,
+        since the key has a place for each of them."""
+        behind = dropwhile(lambda one: one is not member, self.members())
+        for one in islice(behind, self.turns, None):
+            if one.rank and not (one.is_at_node or one.must_withdraw):
+                one.must_withdraw = one.expiry_ms is None or clock_ms <= one.expiry_ms
+                one.lapse_ns, self.may_have_lapsed = 0, True
+                if one.must_withdraw:
+                    one.wake()
+
+    def is_short(self) -> bool:
+        """True if all members may wait at the node, in whatever order."""
+        if not self._is_remote:
+            return True
+        last = (entry[-1]() for entry in self._entries[-2:-1])
+        return len(self) <= self._width() + _SPARE and all(one and one.is_front for one in last)
+
+    def is_first(self, member: Member) -> bool:
+        """True for the first sure member that does not wait at the node."""
+        return self._first is member.entry
+
+    def lapsed(self, count: int) -> list[Member]:
+        """The first members that have lapsed."""
+        at_ns = now_ns()
+        found = list(islice((one for one in self.members() if one.lapse_ns <= at_ns), count))
+        self.may_have_lapsed = bool(found)
+        return found
+
+    def note_failure(self) -> None:
+        """Keeps the front small for a while."""
+        self._trouble_end_ns = now_ns() + _TROUBLE_NS
+
+    def arrange(self) -> None:
+        """Wakes the members that have something new to do."""
+        self.arranged_ns = now_ns()
+        if self.may_have_lapsed:
+            for one in self.lapsed(self.turns):
+                one.wake()
+        if self._is_remote:
+            self._fill_front()
+        first = next((one for one in self._sure() if not one.is_at_node), None)
+        if first is not None and not self.is_first(first):
+            self._first = first.entry
+            first.wake()
+
+    def members(self) -> Iterator[Member]:
+        """In the order of their ranks."""
+        for entry in self._entries.copy():
+            if (member := entry[-1]()) is not None and member.entry is entry:
+                yield member
+
+    def _fill_front(self) -> None:
+        """Sure members move up several at a time, so that their writes share one commit."""
+        width, at_ns = self._width(), now_ns()
+        sure: list[Member] = []
+        doubtful: list[Member] = []
+        for one in self.members():
+            if one.rank is None or at_ns >= one.lapse_ns or len(sure) == width + self._spare:
+                break
+            (doubtful if one.is_doubtful else sure).append(one)
+        if all(one.is_front for one in sure[: width + self._spare // 4]):
+            sure = []
+        for one in doubtful[: width + _SPARE + _DOUBTFUL_SPARE] + sure:
+            if not one.is_front:
+                one.is_front = True
+                one.wake()
+
+    def _width(self) -> int:
+        is_in_trouble = now_ns() < self._trouble_end_ns
+        return min(self.places, _PLACES_IN_TROUBLE) if is_in_trouble else self.places
+
+    def _sure(self) -> Iterator[Member]:
+        at_ns = now_ns()
+        ranked = (one for one in self.members() if one.rank and not one.is_doubtful)
+        return (one for one in ranked if at_ns < one.lapse_ns)

@@ -15,11 +15,10 @@ import enum
 import sys
 import weakref
 from collections import OrderedDict
-from functools import partial
 
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.rpc.lines import Line
-from tenure._internal.rpc.runtime import Latch, Runtime
+from tenure._internal.rpc.runtime import Runtime
 
 if sys.platform != "win32":
     import resource
@@ -36,6 +35,8 @@ class Lane(enum.IntEnum):
     """A claim or take that waits at the node for its key."""
     POLL = enum.auto()
     """A claim or take that asks again while WAIT is full."""
+    REMOTE_POLL = enum.auto()
+    """The same at the network port, where most of a crowd polls, and a round trip is longer."""
     LOCK = enum.auto()
     """A lock's first claim. It queues here before its deadline starts, and then uses CALL."""
     RENEW = enum.auto()
@@ -48,6 +49,7 @@ _LIMITS = {
     Lane.CALL: (8, 128),
     Lane.WAIT: (4, 1024),
     Lane.POLL: (32, 4),
+    Lane.REMOTE_POLL: (32, 16),
     Lane.LOCK: (16, 16),
     Lane.RENEW: (8, 128),
     Lane.BACKGROUND: (8, 256),
@@ -128,13 +130,31 @@ def lanes_of(runtime: Runtime, stamp: object, path: bytes) -> Lanes:
     return nodes.get(key) or nodes.setdefault(key, {lane: LaneSlots(lane) for lane in Lane})
 
 
-class Slot:
-    """A place in a lane for a ``with`` block. Entering never waits: see ``is_granted``."""
+class Bell:
+    """Wakes one caller, any number of times. The caller then looks at what has changed."""
 
-    def __init__(self, runtime: Runtime, queue: LaneSlots) -> None:
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._rung = runtime.latch()
+
+    def ring(self) -> None:
+        """Ends the present ``wait``, or else the next."""
+        self._rung.open()
+
+    async def wait(self, until_ns: int) -> None:
+        """Waits until it rings, or until that instant."""
+        if await self._rung.wait(until_ns):
+            self._rung = self._runtime.latch()
+
+
+class Slot:
+    """A place in a lane for a ``with`` block. Entering never waits: see ``is_granted``. A caller
+    that also waits for other things brings its own bell."""
+
+    def __init__(self, runtime: Runtime, queue: LaneSlots, bell: Bell | None = None) -> None:
         self._queue = queue
         self._runtime = runtime
-        self._woken: Latch | None = None
+        self._bell = bell
         self.is_granted = False
         self.has_left = False
 
@@ -142,7 +162,7 @@ class Slot:
         if not self._queue.in_use or (not self._queue.waiting and self._queue.has_room()):
             self._queue.admit(self)
         else:
-            self._woken = self._runtime.latch()
+            self._bell = self._bell or Bell(self._runtime)
             self._queue.waiting[self] = None
             self._queue.admit_waiting()
         return self
@@ -152,34 +172,13 @@ class Slot:
         self._queue.waiting.pop(self, None)
         self._queue.vacate(weakref.ref(self))
 
-    @property
-    def queue_length(self) -> int:
-        """How many callers wait for a slot of this lane."""
-        return len(self._queue.waiting)
-
-    def line(self, name: object) -> Line:
-        """This lane's line of that name, which lasts as long as a caller refers to it."""
-        lines = self._queue.lines
-        if (known := lines.get(name)) is None or (line := known()) is None:
-            line = Line()
-            lines[name] = weakref.ref(line, partial(lines.pop, name))
-        return line
-
     def wake(self) -> None:
-        """Ends the present ``sleep``, or else the next."""
-        if self._woken is not None:
-            self._woken.open()
+        """Tells the caller that the slot is granted."""
+        if self._bell is not None:
+            self._bell.ring()
 
     async def wait(self, until_ns: int) -> bool:
         """Returns whether the slot was granted by that instant."""
-        if self._woken is not None:
-            await self._woken.wait(until_ns)
+        if self._bell is not None and not self.is_granted:
+            await self._bell.wait(until_ns)
         return self.is_granted
-
-    async def sleep(self, until_ns: int) -> bool:
-        """For a member of a line. Returns whether it was granted or woken by that instant."""
-        if self._woken is None or self.is_granted:
-            return True
-        if is_woken := await self._woken.wait(until_ns):
-            self._woken = self._runtime.latch()
-        return is_woken

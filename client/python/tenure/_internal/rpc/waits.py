@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import weakref
 from functools import partial
+from typing import NamedTuple
 
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.call import PAUSE_NS_MIN
@@ -18,6 +19,7 @@ from tenure.errors import TenureError
 _RULE = "was shut down during the wait"
 _RULE_FORK = "began this wait before a fork, so it goes on only in the parent"
 _LEAVE_NS = 3000 * NS_PER_MS  # a second each to notice, to release a grant, and to withdraw
+_SWEEP_NS = 10_000 * NS_PER_MS  # the longest TTL of a ticket
 
 
 class Wait:
@@ -44,11 +46,23 @@ def is_shutdown(error: BaseException) -> bool:
     return isinstance(error, TenureError) and error.rule == _RULE
 
 
+class Ticket(NamedTuple):
+    """What a wait with ``stay`` knew of its ticket when it ended. ``lines`` has the meanings."""
+
+    rank: tuple[int, int]
+    is_doubtful: bool
+    lapse_ns: int
+    expiry_ms: int | None
+    by_permits: bool
+
+
 class Waits:
-    """The waits by process and caller."""
+    """The waits by process and caller, and the tickets that they have left."""
 
     def __init__(self) -> None:
         self._known: dict[tuple[object, object], weakref.ref[Wait]] = {}
+        self._tickets: dict[object, Ticket] = {}  # by namespace, key and owner
+        self._sweep_ns = 0
 
     def of_caller(self, runtime: Runtime, stamp: object = None) -> Wait:
         """The one that the caller is in, else a new one."""
@@ -57,6 +71,19 @@ class Waits:
             wait = Wait()
             self._known[key] = weakref.ref(wait, partial(self._known.pop, key))
         return wait
+
+    def keep_ticket(self, name: object, ticket: Ticket) -> None:
+        """Lets the next wait that continues the ticket find its place in the line."""
+        self._tickets[name] = ticket
+        if (at_ns := now_ns()) >= self._sweep_ns:
+            self._sweep_ns = at_ns + _SWEEP_NS
+            for old_name, old in self._tickets.copy().items():
+                if old.lapse_ns + _SWEEP_NS <= at_ns:
+                    self._tickets.pop(old_name, None)
+
+    def take_ticket(self, name: object) -> Ticket | None:
+        """Returns the ticket of that name, if one was kept, and forgets it."""
+        return self._tickets.pop(name, None)
 
     def cancel(self) -> list[Wait]:
         """Cancels those of this process, and returns them."""
