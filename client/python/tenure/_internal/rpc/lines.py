@@ -35,6 +35,7 @@ _DOUBTFUL_SPARE = 32  # as many as one failure leaves: a front, and the polls th
 _PLACES_IN_TROUBLE = 16  # After a failure, each member of the front costs a handshake.
 _TROUBLE_NS = 30_000 * NS_PER_MS
 _TURNS_MAX = 16  # as many as there are slots for polls
+_WIDE = 20  # A front moves up once about this part of it has left, since each move is a search.
 _CALLS_MAX = 4  # When a member leaves, so many poll at once if the key has several places.
 
 _next_number = itertools.count().__next__
@@ -77,6 +78,7 @@ class Line:
         self.may_have_lapsed = False  # saves a search while no member has lapsed
         self.arranged_ns = self.moved_ns = now_ns()
         self._trouble_end_ns = 0
+        self._next_leaver = itertools.count(1).__next__
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -100,6 +102,8 @@ class Line:
         finds them."""
         was_ahead = member.is_front or self.is_first(member)
         self.remove(member)
+        if member.is_at_node and self._next_leaver() % (1 + self._width() // _WIDE):
+            return
         if self._entries:
             self.arrange()
         if self._entries and was_ahead:
