@@ -1,6 +1,7 @@
 // One HTTP connection to a node.
 import * as http from "node:http";
 import * as https from "node:https";
+import { performance } from "node:perf_hooks";
 import { text } from "node:stream/consumers";
 import { quote } from "./reply.mjs";
 import { after, clearTimeout } from "./timers.mjs";
@@ -15,6 +16,7 @@ export class Connection {
   #request;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
+  dialedAt = performance.now();
   isClosed = false;
   hidesReadiness = false; // a proxy refuses the probe, but may pass calls on
 
@@ -31,6 +33,11 @@ export class Connection {
 
   get isBroken() {
     return !this.#request?.socket?.writable;
+  }
+
+  // True until the server has answered the first packet.
+  get isConnecting() {
+    return Boolean(this.#request?.socket?.connecting);
   }
 
   /**

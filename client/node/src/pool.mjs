@@ -2,6 +2,7 @@
 import { lookup } from "node:dns/promises";
 import { performance } from "node:perf_hooks";
 import { Connection } from "./connection.mjs";
+import { Pace } from "./pace.mjs";
 import {
   ANSWER_MS, ATTEMPT_MS, after, backoff, clearTimeout, jitter, setTimeout,
 } from "./timers.mjs";
@@ -28,7 +29,9 @@ export class Pool {
   #callers = [];
   /** @type {NodeJS.Timeout | undefined} the search's next round, or its end */
   #timer;
+  #pace = new Pace();
   #suspectedAt = -Infinity;
+  #brokenAt = -Infinity; // when a probe's connection was last refused or reset
   #servedAt = -Infinity; // when a connection was last put back
   #turn = 0;
   #quickestMs = Infinity;
@@ -83,7 +86,8 @@ export class Pool {
       if (this.#callers[isUrgent ? "unshift" : "push"](caller) > 1) return;
       // Suspected connections get a moment to answer, which saves the node a handshake.
       clearTimeout(this.#timer);
-      this.#timer = after(this.#suspectedAt + 100 - performance.now(), () => this.#search(0));
+      const searchAt = Math.max(this.#suspectedAt + 100, this.#pace.searchAt);
+      this.#timer = after(searchAt - performance.now(), () => this.#search(0));
     });
   }
 
@@ -91,6 +95,7 @@ export class Pool {
   put(connection) {
     if (!this.#open.has(connection)) return connection.close();
     this.#servedAt = performance.now();
+    this.#pace.noteAnswer();
     connection.closeAfter(this.#callers.length ? Infinity : IDLE_MS);
     if (this.#callers.length) this.#callers[0].resolve(connection);
     else this.#idle.set(connection, performance.now());
@@ -107,6 +112,7 @@ export class Pool {
    * @param {Target} target
    */
   suspect(target) {
+    this.#pace.noteFailure();
     for (const [connection, since] of this.#idle) {
       if (!isSame(connection.target, target) || performance.now() - since < 250) continue;
       this.#idle.delete(connection);
@@ -120,16 +126,20 @@ export class Pool {
 
   /**
    * Tries the addresses in turn, more of them in each round. Connections to nodes that are silent
-   * or not ready stay open, since a balancer may prefer the node that has fewest.
+   * or not ready stay open, since a balancer may prefer the node that has fewest. Where
+   * connections are refused or reset, one dial for each address tells as much as many.
    * @param {number} round
    */
   #search(round) {
     this.#timer = after(backoff(250, round, 1000), () => this.#search(round + 1));
+    if (!round) this.#pace.noteSearch();
     this.#lookUp();
     if (round >= 3) this.#useUnready();
     this.#candidates.forEach((state, connection) => state === "unready" && this.#probe(connection));
     const targets = this.#targets();
-    for (let i = 0; targets.length && i < Math.min(2 ** round, 8); i++) {
+    const isRefused = performance.now() - this.#brokenAt < 2000;
+    const count = Math.min(2 ** round, 8, isRefused ? Math.max(targets.length, 2) : Infinity);
+    for (let i = 0; targets.length && i < count; i++) {
       this.#dial(targets[this.#turn++ % targets.length]);
     }
   }
@@ -180,7 +190,12 @@ export class Pool {
     // A single URL may be a balancer, behind which many attempts can meet the same failed node.
     const limit = this.#servers.length === 1 ? Math.max(4, 32 / this.#targets().length) : 4;
     const pending = [...this.#candidates.keys()].filter((each) => isSame(each.target, target));
-    if (pending.length >= limit) return;
+    // TCP repeats an unanswered first packet ever more rarely, and would notice late that the
+    // network is back. So the newest dial makes way for another, and the older ones stay.
+    const stuck = pending.length >= limit ? pending[pending.length - 1] : undefined;
+    if (stuck && !(stuck.isConnecting && performance.now() - stuck.dialedAt > 1000)) return;
+    if (!this.#pace.admit(caller.isUrgent)) return;
+    stuck?.close();
     const connection =
       new Connection(target, this.#credentials.secureContext(), (it) => this.detach(it));
     connection.closeAfter(jitter(ATTEMPT_MS));
@@ -202,6 +217,7 @@ export class Pool {
       if (candidate.isClosed) return;
       // While calls are served the cluster is only slow, and a new connection would be no better.
       if (performance.now() - this.#servedAt < ANSWER_MS) candidate.closeAfter(jitter(ATTEMPT_MS));
+      if (candidate.isBroken) this.#brokenAt = performance.now();
       if (candidate.isBroken) candidate.close();
       else this.#candidates.set(candidate, "unready");
       this.#onError(error);
