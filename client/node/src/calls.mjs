@@ -2,10 +2,12 @@
 import { performance } from "node:perf_hooks";
 import { Unavailable, asError, busyError } from "./errors.mjs";
 import { Lines } from "./lines.mjs";
+import { OBSOLETE } from "./rpc.mjs";
 import { Session } from "./session.mjs";
 import { forwardAbort } from "./signals.mjs";
 import { Slots } from "./slots.mjs";
-import { ANSWER_MS, after, clearTimeout, jitter, sleep } from "./timers.mjs";
+import { ANSWER_MS, after, clearTimeout } from "./timers.mjs";
+import { POLLS_MAX, WAITS_MAX, Waiter } from "./waiter.mjs";
 
 /** @typedef {import("./errors.mjs").OnError} OnError */
 /** @typedef {import("./pool.mjs").Pool} Pool */
@@ -14,15 +16,12 @@ import { ANSWER_MS, after, clearTimeout, jitter, sleep } from "./timers.mjs";
 /** @typedef {import("./rpc.mjs").Params} Params */
 /** @typedef {import("./types.mjs").HoldOptions} HoldOptions */
 
-const POLLS_MAX = 8;
-const TICKET_MS_MIN = 2000, TICKET_MS_MAX = 10000; // the cluster clamps a ticket's TTL to these
-
 export class Calls {
   #rpc; #pool; #onError;
   #decidedAt = -Infinity; // when a node last granted or refused a key
   // A call occupies a connection. Each kind has slots of its own, so none queues behind another.
   #slots = { read: new Slots(16), release: new Slots(16), acquire: new Slots(32),
-    wait: new Slots(64), poll: new Slots(POLLS_MAX) };
+    wait: new Slots(WAITS_MAX), poll: new Slots(POLLS_MAX) };
   #lines = new Lines();
 
   /** @param {Rpc} rpc @param {Pool} pool @param {OnError} onError */
@@ -34,20 +33,19 @@ export class Calls {
 
   /**
    * Returns the grant. The first call does not wait, so that a free key needs no waiter's slot.
-   * The oldest waiters then wait at a node, and the others poll, which keeps their tickets alive.
-   * Each poll is a write, so a waiter behind an equal one polls only as often as a wait is renewed.
    * @param {Session} session @param {HoldOptions & { ttlMs: number, waitMs: number }} options
    */
   async acquire(session, { meta, permits, ttlMs, waitMs, signal }) {
     const until = performance.now() + waitMs;
-    const { acquire, wait, poll } = this.#slots;
-    const limit = this.#limit(session, acquire, waitMs + ANSWER_MS, signal);
-    const askOnce = (/** @type {number} */ ms) => this.#rpc.call(session, "acquire", {
+    const limit = this.#limit(session, this.#slots.acquire, waitMs + ANSWER_MS, signal);
+    /** @param {number} ms @param {() => boolean} [isObsolete] */
+    const askOnce = (ms, isObsolete) => this.#rpc.call(session, "acquire", {
       meta, permits, ttl_ms: ttlMs, ...(waitMs > 0 && { wait_ms: ms, stay: true }),
-    }, limit.signal);
+    }, limit.signal, isObsolete);
     // A lease counts from its request. One that an outage has held up has too little time left.
-    const ask = async (/** @type {number} */ ms) => {
-      const reply = await askOnce(ms);
+    /** @type {typeof askOnce} */
+    const ask = async (ms, isObsolete) => {
+      const reply = await askOnce(ms, isObsolete);
       this.#decidedAt = performance.now();
       const ageMs = performance.now() - reply.sent - (reply.waited_ms ?? 0);
       if (reply.status !== 200 || ageMs < ttlMs * 2 / 3) return reply;
@@ -56,38 +54,27 @@ export class Calls {
       session.unanswered--;
       return repeated;
     };
-    // The waits are short, so that a silent node is noticed while the ticket still lives.
-    const nextWaitMs = () =>
-      Math.ceil(Math.max(1, Math.min(ttlMs / 4, 2500, until - performance.now())));
     // If the wait ends before its turn to poll, and nodes answer the others, the refusal stands.
-    const askInTurn = (/** @type {Reply} */ refusal) => poll.run(limit.signal, () => ask(1), {
-      ms: until - performance.now(),
-      result: () => performance.now() - this.#decidedAt < ANSWER_MS ? refusal : undefined,
-    });
-    const nameOf = (/** @type {Reply} */ refusal) =>
-      JSON.stringify([refusal.outcomes[0]?.blocked?.key ?? session.label, permits]);
-    const ticketMs = Math.min(Math.max(ttlMs, TICKET_MS_MIN), TICKET_MS_MAX);
-    let slot, line, reply;
+    const mayGiveUp = () => performance.now() - this.#decidedAt < ANSWER_MS;
+    const askInTurn = async (/** @type {Waiter} */ waiter) => {
+      for (let ms; (ms = await waiter.nextTurn(limit.signal, mayGiveUp));) {
+        try {
+          return await ask(ms, waiter.isOutOfTurn);
+        } catch (error) {
+          if (error !== OBSOLETE) throw error;
+        }
+      }
+      return undefined;
+    };
+    let waiter, reply;
     try {
       reply = await limit.run(() => ask(1));
       while (reply.status !== 200) {
         session.hasTicket = waitMs > 0;
         if (performance.now() >= until) throw busyError(session, reply.outcomes[0]);
-        // A key that is being torn down is refused at once.
-        if (slot?.isGranted && performance.now() - reply.sent < 100) await sleep(100);
-        slot ??= wait.request();
-        const name = nameOf(reply);
-        line ??= this.#lines.join(name, reply, slot.wake, permits ? POLLS_MAX : 1);
-        // A waiter that has just become the first polls sooner, since most holds are short.
-        const pollMs = Math.min(nextWaitMs(), 50 + 10 * wait.queueLength, 10 + line.msAsFirst());
-        await slot.wait(limit.signal, line.isBehind() ? nextWaitMs() : jitter(pollMs));
-        const renewedAt = reply.sent + (reply.waited_ms ?? 0);
-        reply = await (slot.isGranted ? ask(nextWaitMs()) : askInTurn(reply));
-        // A waiter that may have a new ticket, or that another key refuses, cannot know who is
-        // ahead of it. A ticket ends by its TTL, and when the connection of a wait at a node fails.
-        const mayBeNew =
-          performance.now() - renewedAt > ticketMs || (slot.isGranted && session.failure);
-        if (mayBeNew || nameOf(reply) !== name) line.leave();
+        waiter ??= new Waiter(this.#lines, this.#slots, session, { permits, ttlMs, until });
+        waiter.note(reply);
+        reply = await askInTurn(waiter) ?? reply;
       }
       return reply;
     } catch (error) {
@@ -95,8 +82,7 @@ export class Calls {
       const isCrowded = error instanceof Unavailable && this.#decidedAt > until;
       throw isCrowded && reply ? busyError(session, reply.outcomes[0]) : error;
     } finally {
-      slot?.release();
-      line?.leave();
+      waiter?.leave();
       limit.clear();
     }
   }

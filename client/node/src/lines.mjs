@@ -1,39 +1,47 @@
 // Orders the waiters of one client that ask for the same thing.
 import { performance } from "node:perf_hooks";
 
-/** @typedef {import("./reply.mjs").Reply} Reply */
-/** @typedef {{ index: number, place: number, wake: () => void, firstSince: number }} Member */
+/**
+ * @typedef {object} Member
+ * @property {number} index With `place`, the position of the refusal that drew its ticket.
+ * @property {number} place
+ * @property {number} lapsesAt When its ticket may expire.
+ * @property {boolean} isUnsure Its ticket may have been drawn at another position.
+ * @property {(rank: number, isLapsed: boolean) => void} setRank
+ */
 
-// The cluster grants equal requests in the order of their tickets, so only the first of a line
+// The cluster grants equal requests in the order of their tickets, so only the front of a line
 // needs to look for its turn. A reply names no ticket, but the refusal that drew it has a position.
 export class Lines {
   /** @type {Map<string, Member[]>} oldest ticket first */
   #lines = new Map();
 
-  /**
-   * The caller must `leave`, and may do so twice.
-   * @param {string} name @param {Reply} refusal the waiter's first
-   * @param {() => void} wake is called when a waiter ahead has left, and few or none remain
-   * @param {number} width how many at the front to wake, since permits may admit several at once
-   */
-  join(name, refusal, wake, width) {
+  /** @param {string} name @param {Member} member must `leave` before its position changes */
+  join(name, member) {
     const line = this.#lines.get(name) ?? [];
-    const index = Number(refusal.index), place = Number(refusal.place);
-    const member = { index, place, wake, firstSince: -Infinity };
     line.push(member);
     line.sort((a, b) => a.index - b.index || a.place - b.place);
     this.#lines.set(name, line);
-    return {
-      isBehind: () => line.indexOf(member) > 0,
-      msAsFirst: () => performance.now() - member.firstSince,
-      leave: () => {
-        const at = line.indexOf(member);
-        if (at < 0) return;
-        line.splice(at, 1);
-        if (!line.length) this.#lines.delete(name);
-        else if (at === 0) line[0].firstSince = performance.now();
-        for (const next of line.slice(at, width)) next.wake();
-      },
-    };
+  }
+
+  /** @param {string} name @param {Member} member */
+  leave(name, member) {
+    const line = this.#lines.get(name)?.filter((each) => each !== member);
+    if (line?.length) this.#lines.set(name, line);
+    else this.#lines.delete(name);
+  }
+
+  /**
+   * Tells each member how many are ahead of it. The lapsed ones count among themselves, since they
+   * draw new tickets behind the others. An unsure one may be the first, and is ahead of nobody.
+   * @param {string} name
+   */
+  rank(name) {
+    const now = performance.now();
+    let liveCount = 0, lapsedCount = 0;
+    for (const member of this.#lines.get(name) ?? []) {
+      if (now > member.lapsesAt) member.setRank(lapsedCount++, true);
+      else member.setRank(member.isUnsure ? 0 : liveCount++, false);
+    }
   }
 }

@@ -13,6 +13,7 @@ import { text } from "node:stream/consumers";
  * @property {number} sent When the request was sent, which is when its lease begins to count.
  * @property {string} [index]
  * @property {number} [place]
+ * @property {number} [clock_ms]
  * @property {number} [waited_ms]
  * @property {(Lease | null)[]} [leases]
  * @property {Outcome[]} outcomes

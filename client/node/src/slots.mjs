@@ -1,6 +1,6 @@
 // Limits how many calls are under way.
 import { performance } from "node:perf_hooks";
-import { after, clearTimeout } from "./timers.mjs";
+import { Alarm } from "./timers.mjs";
 
 // A semaphore that serves its callers in order of arrival.
 export class Slots {
@@ -18,29 +18,19 @@ export class Slots {
     return this.#queue.size;
   }
 
-  // Joins the queue. The caller must release the result, whether or not it was granted.
-  request() {
-    let wake = () => {};
+  /**
+   * Joins the queue. The caller must release the result once, whether or not it was granted.
+   * @param {() => void} onGrant
+   */
+  request(onGrant) {
     const grant = () => {
       this.#queue.delete(grant);
       this.#freeCount--;
       slot.isGranted = true;
-      wake();
+      onGrant();
     };
     const slot = {
       isGranted: false,
-      wait: async (/** @type {AbortSignal} */ signal, ms = Infinity) => {
-        if (!slot.isGranted && !signal.aborted) {
-          const woken = new Promise((resolve) => (wake = () => resolve(null)));
-          const timer = after(ms, wake);
-          signal.addEventListener("abort", wake);
-          await woken;
-          signal.removeEventListener("abort", wake);
-          clearTimeout(timer);
-        }
-        signal.throwIfAborted();
-      },
-      wake: () => wake(), // ends a `wait` early
       release: () => {
         if (this.#queue.delete(grant)) return;
         this.#freeCount++;
@@ -53,18 +43,12 @@ export class Slots {
     return slot;
   }
 
-  /**
-   * @template T @param {AbortSignal} signal @param {() => Promise<T>} task
-   * @param {{ ms: number, result: () => T | undefined }} [fallback] may replace a task that has
-   *   queued for `ms`
-   */
-  async run(signal, task, fallback) {
-    const slot = this.request();
+  /** @template T @param {AbortSignal} signal @param {() => Promise<T>} task */
+  async run(signal, task) {
+    const alarm = new Alarm(), slot = this.request(alarm.ring);
     try {
-      await slot.wait(signal, fallback?.ms);
-      const substitute = slot.isGranted ? undefined : fallback?.result();
-      if (substitute) return substitute;
-      await slot.wait(signal);
+      await (slot.isGranted || alarm.sleep(signal));
+      signal.throwIfAborted();
       const result = await task();
       this.succeededAt = performance.now();
       return result;

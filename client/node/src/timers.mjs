@@ -36,3 +36,19 @@ export async function waitAtMost(ms, task) {
   await Promise.race([task, new Promise((resolve) => (timer = after(ms, () => resolve(null))))]);
   clearTimeout(timer);
 }
+
+// A sleep that others can end early.
+export class Alarm {
+  #wake = () => {};
+  ring = () => this.#wake(); // does nothing while nobody sleeps
+
+  /** @param {AbortSignal} signal ends the sleep too, without an error */
+  async sleep(signal, ms = Infinity) {
+    if (signal.aborted) return;
+    const timer = after(ms, this.ring);
+    signal.addEventListener("abort", this.ring);
+    await new Promise((resolve) => (this.#wake = () => resolve(null)));
+    signal.removeEventListener("abort", this.ring);
+    clearTimeout(timer);
+  }
+}

@@ -1,0 +1,161 @@
+// Decides when a refused call asks again, and whether it then waits at a node or polls.
+import { performance } from "node:perf_hooks";
+import { Alarm, jitter, sleep } from "./timers.mjs";
+
+/** @typedef {import("./lines.mjs").Lines} Lines */
+/** @typedef {import("./reply.mjs").Reply} Reply */
+/** @typedef {import("./session.mjs").Session} Session */
+/** @typedef {import("./slots.mjs").Slots} Slots */
+/** @typedef {import("./types.mjs").HoldOptions} HoldOptions */
+
+export const WAITS_MAX = 64, POLLS_MAX = 8;
+const TICKET_MS_MIN = 2000, TICKET_MS_MAX = 10000; // the cluster clamps a ticket's TTL to these
+const TURNS_AHEAD = 4; // a waiter goes to a node so early that it is there when its turn comes
+
+// The front of a line waits at a node, as far as there are slots. The others poll, which keeps
+// their tickets alive. Each poll is a write, so only the first of a line polls often.
+//
+// A waiter is lapsed when its ticket may have expired. The lapsed waiters of a line poll one after
+// another, so that their new tickets have the order of the old ones.
+export class Waiter {
+  #lines; #slots; #session; #permits; #ttlMs; #ticketMs; #until;
+  #width; // how many of the line the cluster may admit at once, up to POLLS_MAX
+  #front; // how many of the line may wait at a node
+  #alarm = new Alarm();
+  /** @type {ReturnType<Slots["request"]> | undefined} */
+  #wait;
+  /** @type {ReturnType<Slots["request"]> | undefined} */
+  #poll;
+  #line = "";
+  #rank = 0;
+  #isLapsed = false;
+  #movedAt = -Infinity; // when a waiter ahead last left
+  #askedMs = 1; // the wait_ms of the last call
+  #refusal = { sent: 0, at: 0, clockMs: -Infinity, unanswered: 0, jitter: 1 }; // the last one
+  index = 0;
+  place = 0;
+  lapsesAt = Infinity;
+  isUnsure = false;
+
+  /**
+   * The caller must `leave`.
+   * @param {Lines} lines @param {{ wait: Slots, poll: Slots }} slots @param {Session} session
+   * @param {Pick<HoldOptions, "permits"> & { ttlMs: number, until: number }} request
+   */
+  constructor(lines, slots, session, { permits, ttlMs, until }) {
+    this.#lines = lines;
+    this.#slots = slots;
+    this.#session = session;
+    this.#permits = permits;
+    this.#ttlMs = ttlMs;
+    this.#ticketMs = Math.min(Math.max(ttlMs, TICKET_MS_MIN), TICKET_MS_MAX);
+    this.#until = until;
+    const limits = permits?.map((each) => each.exclusive ? 1 : each.limit ?? Infinity) ?? [];
+    const limit = limits.length ? Math.min(...limits) : 1;
+    this.#width = Math.min(limit, POLLS_MAX);
+    this.#front = Math.min(limit * TURNS_AHEAD, WAITS_MAX);
+  }
+
+  /**
+   * Records the answer to the last call, and takes the place in a line that follows from it.
+   * @param {Reply} refusal
+   */
+  note(refusal) {
+    const now = performance.now(), { unanswered, label } = this.#session, last = this.#refusal;
+    const index = Number(refusal.index), clockMs = Number(refusal.clock_ms);
+    const line = JSON.stringify([refusal.outcomes[0]?.blocked?.key ?? label, this.#permits]);
+    // A restore drops all tickets, and may set the index back.
+    const isNew = clockMs - last.clockMs > this.#ticketMs || index < this.index;
+    // An unanswered attempt may have drawn the ticket, or kept the old one alive. So may an earlier
+    // attempt of a wait. A node also withdraws the ticket when the connection of a wait fails.
+    const hasMissed = unanswered > last.unanswered, hasWaited = this.#askedMs > 1;
+    const isUnsure = isNew ? hasMissed || hasWaited : this.isUnsure || (hasMissed && hasWaited);
+    const isMoved = isNew || line !== this.#line;
+    const isChanged = isMoved || isUnsure !== this.isUnsure || this.#isLapsed;
+    this.#refusal = { sent: refusal.sent, at: now, clockMs, unanswered, jitter: jitter(1) };
+    this.lapsesAt = now - this.#askedMs + (refusal.waited_ms ?? 0) + this.#ticketMs;
+    this.isUnsure = isUnsure;
+    if (isNew) Object.assign(this, { index, place: Number(refusal.place) });
+    if (isMoved) this.#moveTo(line);
+    if (isChanged) this.#lines.rank(line);
+    this.#poll = void this.#poll?.release();
+  }
+
+  /**
+   * Returns the wait_ms of the next call when that is due. Returns 0 if the wait ends before the
+   * waiter's turn to poll, and `mayGiveUp` agrees.
+   * @param {AbortSignal} signal @param {() => boolean} mayGiveUp
+   */
+  async nextTurn(signal, mayGiveUp) {
+    // A key that is being torn down is refused at once.
+    if (this.#askedMs > 1 && performance.now() - this.#refusal.sent < 100) await sleep(100);
+    for (;;) {
+      signal.throwIfAborted();
+      this.#noticeLapse();
+      if (this.#rank >= this.#front) this.#wait = void this.#wait?.release();
+      else if (!this.#isLapsed) this.#wait ??= this.#slots.wait.request(this.#alarm.ring);
+      const now = performance.now(), restMs = this.#until - now;
+      if (this.#wait?.isGranted && !this.#isLapsed) {
+        this.#poll = void this.#poll?.release();
+        return (this.#askedMs = Math.ceil(Math.max(1, Math.min(this.#roundMs(), restMs))));
+      }
+      const pauseMs = Math.min(this.#pollAt() - now, restMs);
+      if (pauseMs > 0) this.#poll = void this.#poll?.release();
+      else this.#poll ??= this.#slots.poll.request(this.#alarm.ring);
+      if (this.#poll?.isGranted) return (this.#askedMs = 1);
+      if (restMs <= 0 && mayGiveUp()) return 0;
+      await this.#alarm.sleep(signal, [pauseMs, restMs].find((ms) => ms > 0));
+    }
+  }
+
+  // True if an outage has held up the call for so long that it would draw a ticket out of turn.
+  isOutOfTurn = () => {
+    this.#noticeLapse();
+    const isOver = performance.now() >= this.#until;
+    return this.#isLapsed && !isOver && (this.#askedMs > 1 || this.#rank >= this.#width);
+  };
+
+  /** @param {number} rank @param {boolean} isLapsed */
+  setRank(rank, isLapsed) {
+    const isSameGroup = isLapsed === this.#isLapsed;
+    if (isSameGroup && rank === this.#rank) return;
+    if (isSameGroup && rank < this.#rank) this.#movedAt = performance.now();
+    if (rank < this.#front) this.#alarm.ring();
+    this.#rank = rank;
+    this.#isLapsed = isLapsed;
+  }
+
+  leave() {
+    this.#wait?.release();
+    this.#poll?.release();
+    this.#lines.leave(this.#line, this);
+    this.#lines.rank(this.#line);
+  }
+
+  /** @param {string} line */
+  #moveTo(line) {
+    const left = this.#line;
+    this.#lines.leave(left, this);
+    this.#lines.join((this.#line = line), this);
+    if (left !== line) this.#lines.rank(left);
+  }
+
+  #noticeLapse() {
+    if (!this.#isLapsed && performance.now() > this.lapsesAt) this.#lines.rank(this.#line);
+  }
+
+  // The waits are short, so that a silent node is noticed while the ticket still lives.
+  #roundMs() {
+    return Math.min(this.#ttlMs / 4, 2500);
+  }
+
+  #pollAt() {
+    const { at, jitter: share } = this.#refusal, isNext = this.#rank < this.#width;
+    if (this.#isLapsed) return isNext ? at : Infinity;
+    if (isNext && this.#movedAt > at) return at;
+    if (this.#rank > 0) return at + this.#roundMs();
+    // A waiter that has just become the first polls sooner, since most holds are short.
+    const crowdMs = 50 + 10 * this.#slots.wait.queueLength;
+    return at + share * Math.min(this.#roundMs(), crowdMs, 10 + at - this.#movedAt);
+  }
+}
