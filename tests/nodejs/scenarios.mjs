@@ -170,11 +170,11 @@ await {
       inside--;
     });
     await waiters;
-    assert.ok(dials <= 256, `${dials} connections`);
+    assert.ok(dials <= 64, `${dials} connections`);
     assert.deepEqual(warnings, []);
   },
 
-  // A waiter at a node renews its ticket every 2.5 s. The first crowd has all such places.
+  // A waiter renews its ticket every 2.5 s, whether it waits at a node or polls.
   async crowd_cost() {
     let asks = 0;
     const tenure = connect({ urls: await proxy((path) => void (asks += path === "/v1/acquire")) });
@@ -182,7 +182,7 @@ await {
     const quota = { permits: [{ key: "gate", limit: 2 }] };
     const held = [await tenure.acquire("hot"), await tenure.acquire("shut", gate)];
     const crowds = [times(70, () => tenure.hold("hot", () => {}))];
-    while (asks < 140) await sleep(50);
+    while (asks < 74) await sleep(50);
     crowds.push(times(15, () => tenure.hold("gate", () => {}, { limit: 2 })),
       times(15, (i) => tenure.hold(`job/${i}`, () => {}, quota)));
     await sleep(1000);
@@ -192,6 +192,30 @@ await {
     assert.ok(each <= rounds + 1, `each waiter has asked ${each} times in ${rounds} rounds`);
     for (const lock of held) await lock.release();
     await Promise.all(crowds);
+  },
+
+  // The proxy resets all connections until every ticket has expired.
+  async expired_tickets() {
+    let isDown = false;
+    const sockets = new Set(), served = [];
+    const tenure = connect({ ttlMs: 4000, urls: await proxy((_, __, { socket }) => {
+      sockets.add(socket);
+      return isDown ? new Promise(() => socket.destroy()) : null;
+    }) });
+    const queue = async () => (await post("describe", { key: "hot" })).waiters ?? [];
+    await take("hot");
+    const crowd = times(100, () => tenure.hold("hot", async () =>
+      served.push((await post("owner", { key: "hot" })).leases[0].owner)));
+    let before;
+    while ((before = await queue()).length < 100) await sleep(50);
+    isDown = true;
+    for (const socket of sockets) socket.destroy();
+    await sleep(4500);
+    while ((await queue()).length) await sleep(50);
+    await post("release", { key: "hot", owner: "other" });
+    isDown = false;
+    await crowd;
+    assert.deepEqual(served, before.map(({ owner }) => owner));
   },
 
   // Meanwhile other holds begin, and are given up while their requests are under way.
