@@ -151,6 +151,24 @@ test("lapsed waiters draw their tickets one after another, and form a line again
   assert.deepEqual(await line.due(), { 1: 2500, 2: 2500, 3: 2500, 4: 2500 });
 });
 
+test("lapsed waiters poll eight at a time once a ticket has survived", async (t) => {
+  const line = lineOf(t, 20);
+  await line.due();
+  line.clock.ms = 20000;
+  line.dropObsolete();
+  await line.due();
+  line.refuse(0, { clock_ms: 3000 });
+  assert.equal(Object.keys(await line.due()).join(), "0,1,2,3,4,5,6,7,8");
+});
+
+test("an urgent request gets the next slot", () => {
+  const slots = new Slots(1), order = [];
+  const [first, , gone, urgent] = [false, false, true, true].map((isUrgent, number) =>
+    slots.request(() => order.push(number), isUrgent));
+  for (const slot of [gone, first, urgent]) slot.release();
+  assert.deepEqual(order, [0, 3, 1]);
+});
+
 for (const [clock_ms, front] of [[10000, "0,1,2,3"], [10001, "1,2,3,4"]]) {
   test(`after ${clock_ms} ms of the cluster's clock, the front is ${front}`, async (t) => {
     const line = lineOf(t, 6);

@@ -1,13 +1,13 @@
 // Acquires, releases and reads leases, each within its time limit.
 import { performance } from "node:perf_hooks";
 import { Unavailable, asError, busyError } from "./errors.mjs";
-import { Lines } from "./lines.mjs";
+import { Lines, POLLS_MAX } from "./lines.mjs";
 import { OBSOLETE } from "./rpc.mjs";
 import { Session } from "./session.mjs";
 import { forwardAbort } from "./signals.mjs";
 import { Slots } from "./slots.mjs";
 import { ANSWER_MS, after, clearTimeout } from "./timers.mjs";
-import { POLLS_MAX, WAITS_MAX, Waiter } from "./waiter.mjs";
+import { WAITS_MAX, Waiter } from "./waiter.mjs";
 
 /** @typedef {import("./errors.mjs").OnError} OnError */
 /** @typedef {import("./pool.mjs").Pool} Pool */

@@ -10,11 +10,14 @@ import { performance } from "node:perf_hooks";
  * @property {(rank: number, isLapsed: boolean) => void} setRank
  */
 
+export const POLLS_MAX = 8;
+
 // The cluster grants equal requests in the order of their tickets, so only the front of a line
 // needs to look for its turn. A reply names no ticket, but the refusal that drew it has a position.
 export class Lines {
   /** @type {Map<string, Member[]>} oldest ticket first */
   #lines = new Map();
+  keptAt = -Infinity; // when a lapsed member found its ticket alive, unless the next did not
 
   /** @param {string} name @param {Member} member must `leave` before its position changes */
   join(name, member) {
@@ -38,9 +41,12 @@ export class Lines {
    */
   rank(name) {
     const now = performance.now();
+    // The cluster's clock stands still while it is down. If tickets have survived that, the order
+    // of their polls does not matter, and they must be renewed before they do expire.
+    const abreast = now - this.keptAt < 1000 ? POLLS_MAX : 1;
     let liveCount = 0, lapsedCount = 0;
     for (const member of this.#lines.get(name) ?? []) {
-      if (now > member.lapsesAt) member.setRank(lapsedCount++, true);
+      if (now > member.lapsesAt) member.setRank(Math.floor(lapsedCount++ / abreast), true);
       else member.setRank(member.isUnsure ? 0 : liveCount++, false);
     }
   }

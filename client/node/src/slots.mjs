@@ -7,6 +7,8 @@ export class Slots {
   #freeCount;
   /** @type {Set<() => void>} */
   #queue = new Set();
+  /** @type {Set<() => void>} those of the queue that go first */
+  #urgent = new Set();
   succeededAt = -Infinity; // when a task of `run` last returned
 
   /** @param {number} count */
@@ -22,9 +24,10 @@ export class Slots {
    * Joins the queue. The caller must release the result once, whether or not it was granted.
    * @param {() => void} onGrant
    */
-  request(onGrant) {
+  request(onGrant, isUrgent = false) {
     const grant = () => {
       this.#queue.delete(grant);
+      this.#urgent.delete(grant);
       this.#freeCount--;
       slot.isGranted = true;
       onGrant();
@@ -32,12 +35,14 @@ export class Slots {
     const slot = {
       isGranted: false,
       release: () => {
+        this.#urgent.delete(grant);
         if (this.#queue.delete(grant)) return;
         this.#freeCount++;
-        const [grantNext] = this.#queue;
+        const [grantNext] = this.#urgent.size ? this.#urgent : this.#queue;
         grantNext?.();
       },
     };
+    if (isUrgent) this.#urgent.add(grant);
     if (this.#freeCount) grant();
     else this.#queue.add(grant);
     return slot;

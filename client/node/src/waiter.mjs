@@ -1,5 +1,6 @@
 // Decides when a refused call asks again, and whether it then waits at a node or polls.
 import { performance } from "node:perf_hooks";
+import { POLLS_MAX } from "./lines.mjs";
 import { Alarm, jitter, sleep } from "./timers.mjs";
 
 /** @typedef {import("./lines.mjs").Lines} Lines */
@@ -8,7 +9,7 @@ import { Alarm, jitter, sleep } from "./timers.mjs";
 /** @typedef {import("./slots.mjs").Slots} Slots */
 /** @typedef {import("./types.mjs").HoldOptions} HoldOptions */
 
-export const WAITS_MAX = 64, POLLS_MAX = 8;
+export const WAITS_MAX = 64;
 const TICKET_MS_MIN = 2000, TICKET_MS_MAX = 10000; // the cluster clamps a ticket's TTL to these
 const TURNS_AHEAD = 4; // a waiter goes to a node so early that it is there when its turn comes
 
@@ -75,6 +76,7 @@ export class Waiter {
     this.#refusal = { sent: refusal.sent, at: now, clockMs, unanswered, jitter: jitter(1) };
     this.lapsesAt = now - this.#askedMs + (refusal.waited_ms ?? 0) + this.#ticketMs;
     this.isUnsure = isUnsure;
+    if (this.#isLapsed) this.#lines.keptAt = isNew ? -Infinity : now;
     if (isNew) Object.assign(this, { index, place: Number(refusal.place) });
     if (isMoved) this.#moveTo(line);
     if (isChanged) this.#lines.rank(line);
@@ -101,7 +103,7 @@ export class Waiter {
       }
       const pauseMs = Math.min(this.#pollAt() - now, restMs);
       if (pauseMs > 0) this.#poll = void this.#poll?.release();
-      else this.#poll ??= this.#slots.poll.request(this.#alarm.ring);
+      else this.#poll ??= this.#slots.poll.request(this.#alarm.ring, this.#isLapsed);
       if (this.#poll?.isGranted) return (this.#askedMs = 1);
       if (restMs <= 0 && mayGiveUp()) return 0;
       await this.#alarm.sleep(signal, [pauseMs, restMs].find((ms) => ms > 0));
@@ -120,7 +122,9 @@ export class Waiter {
     const isSameGroup = isLapsed === this.#isLapsed;
     if (isSameGroup && rank === this.#rank) return;
     if (isSameGroup && rank < this.#rank) this.#movedAt = performance.now();
-    if (rank < this.#front) this.#alarm.ring();
+    // The poll of a lapsed waiter queues again, before those that only keep a ticket alive.
+    if (!isSameGroup && !this.#poll?.isGranted) this.#poll = void this.#poll?.release();
+    if (!isSameGroup || rank < this.#front) this.#alarm.ring();
     this.#rank = rank;
     this.#isLapsed = isLapsed;
   }
