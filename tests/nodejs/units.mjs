@@ -80,7 +80,7 @@ function lineOf(t, count, { waitSlots = 64, permits } = {}) {
     return Object.fromEntries(asks);
   };
   waiters.forEach((_, number) => refuse(number));
-  return { clock, sessions, refuse, leave, dropObsolete, due };
+  return { clock, slots, sessions, refuse, leave, dropObsolete, due };
 }
 
 test("a pause doubles up to its limit, and jitter takes off up to half", () => {
@@ -161,11 +161,20 @@ test("lapsed waiters poll eight at a time once a ticket has survived", async (t)
   assert.equal(Object.keys(await line.due()).join(), "0,1,2,3,4,5,6,7,8");
 });
 
-test("an urgent request gets the next slot", () => {
+test("a line keeps its slots while younger waiters of other keys queue for one", async (t) => {
+  const line = lineOf(t, 10, { waitSlots: 4 });
+  await line.due();
+  line.clock.ms++;
+  line.slots.wait.request(() => {});
+  line.leave(0);
+  assert.deepEqual(await line.due(), { 1: 2500, 2: 2500, 3: 2500, 4: 2500 });
+});
+
+test("the oldest request gets the next slot", () => {
   const slots = new Slots(1), order = [];
-  const [first, , gone, urgent] = [false, false, true, true].map((isUrgent, number) =>
-    slots.request(() => order.push(number), isUrgent));
-  for (const slot of [gone, first, urgent]) slot.release();
+  const [first, , gone, older] = [5, 5, 1, 1].map((since, number) =>
+    slots.request(() => order.push(number), since));
+  for (const slot of [gone, first, older]) slot.release();
   assert.deepEqual(order, [0, 3, 1]);
 });
 

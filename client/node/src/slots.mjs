@@ -5,10 +5,8 @@ import { Alarm } from "./timers.mjs";
 // A semaphore that serves its callers in order of arrival.
 export class Slots {
   #freeCount;
-  /** @type {Set<() => void>} */
-  #queue = new Set();
-  /** @type {Set<() => void>} those of the queue that go first */
-  #urgent = new Set();
+  /** @type {{ since: number, grant: () => void }[]} oldest first */
+  #queue = [];
   succeededAt = -Infinity; // when a task of `run` last returned
 
   /** @param {number} count */
@@ -17,34 +15,32 @@ export class Slots {
   }
 
   get queueLength() {
-    return this.#queue.size;
+    return this.#queue.length;
   }
 
   /**
    * Joins the queue. The caller must release the result once, whether or not it was granted.
-   * @param {() => void} onGrant
+   * @param {() => void} onGrant @param {number} since when the caller counts as having arrived
    */
-  request(onGrant, isUrgent = false) {
+  request(onGrant, since = performance.now()) {
     const grant = () => {
-      this.#queue.delete(grant);
-      this.#urgent.delete(grant);
       this.#freeCount--;
       slot.isGranted = true;
       onGrant();
     };
+    const entry = { since, grant };
     const slot = {
       isGranted: false,
       release: () => {
-        this.#urgent.delete(grant);
-        if (this.#queue.delete(grant)) return;
+        if (!slot.isGranted) return void this.#queue.splice(this.#queue.indexOf(entry), 1);
         this.#freeCount++;
-        const [grantNext] = this.#urgent.size ? this.#urgent : this.#queue;
-        grantNext?.();
+        this.#queue.shift()?.grant();
       },
     };
-    if (isUrgent) this.#urgent.add(grant);
+    let at = this.#queue.length;
+    while (at && this.#queue[at - 1].since > since) at--;
     if (this.#freeCount) grant();
-    else this.#queue.add(grant);
+    else this.#queue.splice(at, 0, entry);
     return slot;
   }
 

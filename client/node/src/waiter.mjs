@@ -22,6 +22,7 @@ export class Waiter {
   #lines; #slots; #session; #permits; #ttlMs; #ticketMs; #until;
   #width; // how many of the line the cluster may admit at once, up to POLLS_MAX
   #front; // how many of the line may wait at a node
+  #since = performance.now();
   #alarm = new Alarm();
   /** @type {ReturnType<Slots["request"]> | undefined} */
   #wait;
@@ -94,16 +95,16 @@ export class Waiter {
     for (;;) {
       signal.throwIfAborted();
       this.#noticeLapse();
-      if (this.#rank >= this.#front) this.#wait = void this.#wait?.release();
-      else if (!this.#isLapsed) this.#wait ??= this.#slots.wait.request(this.#alarm.ring);
+      this.#updateWaitSlot();
       const now = performance.now(), restMs = this.#until - now;
       if (this.#wait?.isGranted && !this.#isLapsed) {
         this.#poll = void this.#poll?.release();
         return (this.#askedMs = Math.ceil(Math.max(1, Math.min(this.#roundMs(), restMs))));
       }
       const pauseMs = Math.min(this.#pollAt() - now, restMs);
+      const since = this.#isLapsed ? -Infinity : now;
       if (pauseMs > 0) this.#poll = void this.#poll?.release();
-      else this.#poll ??= this.#slots.poll.request(this.#alarm.ring, this.#isLapsed);
+      else this.#poll ??= this.#slots.poll.request(this.#alarm.ring, since);
       if (this.#poll?.isGranted) return (this.#askedMs = 1);
       if (restMs <= 0 && mayGiveUp()) return 0;
       await this.#alarm.sleep(signal, [pauseMs, restMs].find((ms) => ms > 0));
@@ -127,13 +128,22 @@ export class Waiter {
     if (!isSameGroup || rank < this.#front) this.#alarm.ring();
     this.#rank = rank;
     this.#isLapsed = isLapsed;
+    this.#updateWaitSlot();
   }
 
+  // The line moves up first, so that its next waiter can get this one's slot.
   leave() {
-    this.#wait?.release();
-    this.#poll?.release();
     this.#lines.leave(this.#line, this);
     this.#lines.rank(this.#line);
+    this.#wait?.release();
+    this.#poll?.release();
+  }
+
+  // The slots go to the oldest waiters of all lines, however late they have reached the front.
+  #updateWaitSlot() {
+    const { wait } = this.#slots;
+    if (this.#rank >= this.#front) this.#wait = void this.#wait?.release();
+    else if (!this.#isLapsed) this.#wait ??= wait.request(this.#alarm.ring, this.#since);
   }
 
   /** @param {string} line */
