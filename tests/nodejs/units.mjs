@@ -30,7 +30,7 @@ async function poolOf(...statuses) {
 // Stops the client's clock for this test. Timers still run in real time.
 function stopClock(t) {
   const clock = { ms: 0 };
-  performance.now = () => clock.ms;
+  Object.defineProperty(performance, "now", { value: () => clock.ms, configurable: true });
   t.after(() => delete performance.now);
   return clock;
 }
