@@ -7,7 +7,9 @@ import socket
 import pytest
 
 from tenure import DeniedError, InvalidError, UnavailableError, aio, now_ns
+from tenure._internal.rpc import slots
 from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.nodes import Node
 from tenure._internal.rpc.remote import Remote
 from tenure._internal.rpc.sockets import open_socket
@@ -198,6 +200,47 @@ async def test_a_renewal_does_not_wait_for_the_dials_of_a_crowd(world, network, 
     await world.at(210 if kind == "explicit" else 400)
     assert len(world.node.times("renew")) == 1 and network.open_max <= 5
     await lock.release()
+
+
+@pytest.fixture
+def unshared(monkeypatch):
+    """Each call needs a slot and a connection, as in threads."""
+    monkeypatch.setattr(Driver, "_should_share", lambda _: False)
+
+
+async def test_a_lock_is_renewed_before_a_crowd_of_locks_is_released(world, network, unshared):
+    crowd = [await network.client.lock(str(key), ttl_ms=LONG_MS).acquire() for key in range(60)]
+    async with network.client.lock("kept", ttl_ms=3000):
+        await world.at(900)
+        network.login_ms, network.state = 20, "silent"
+        world.node.fault = lambda method: 500 if method == "release" else None
+        releases = asyncio.gather(*(lease.release() for lease in crowd))
+        await world.at(901)
+        network.state = "up"
+        await world.at(1100)
+        assert len(world.node.times("renew")) == 1
+        await releases
+
+
+async def test_a_renewal_gets_a_slot_before_a_crowd_of_releases(world, unshared, monkeypatch):
+    monkeypatch.setattr(slots, "_size", lambda lane: 2)
+    client, world.node.fault = world.client(), lambda _: 100
+    releases = asyncio.gather(*(client.release(str(key)) for key in range(40)))
+    await world.at(1)
+    await client.renew("a", ttl_ms=LONG_MS)
+    assert world.node.times("renew") == [100]
+    await releases
+
+
+async def test_a_release_gets_a_slot_among_endless_renewals(world, unshared, monkeypatch):
+    async def renew():
+        while not world.node.times("release"):
+            await client.renew("a", ttl_ms=LONG_MS)
+
+    monkeypatch.setattr(slots, "_size", lambda lane: 2)
+    client, world.node.fault = world.client(), lambda _: 100
+    await asyncio.gather(*(renew() for _ in range(6)), client.release("b"))
+    assert world.node.times("release") == [300]
 
 
 async def test_cancelled_dials_leave_their_turns_to_the_others(world, network):

@@ -32,7 +32,7 @@ class Rank(enum.IntEnum):
     """Who needs a connection, the most urgent first."""
 
     BACKGROUND = enum.auto()
-    """The worker of a lock, keeper or teardown."""
+    """The renewal of a lock, keeper or teardown."""
     RENEWAL = enum.auto()
     RELEASE = enum.auto()
     CALL = enum.auto()

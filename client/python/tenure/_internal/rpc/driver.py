@@ -186,7 +186,7 @@ class Driver:
         """Waits for a slot, and connects if need be. None: the attempt has failed."""
         call, pool = self._call, self._pool
         if not (self._slot or self._has_own_slot):
-            with Slot(pool.runtime, self._lane) as turn:
+            with Slot(pool.runtime, self._lane, None, call.request.method in RENEWALS) as turn:
                 if not await turn.wait(call.deadline_ns):
                     call.fail(not_submitted())
                     return None
@@ -200,10 +200,10 @@ class Driver:
 
     def _rank(self) -> Rank:
         request = self._call.request
-        if self._is_background:
-            return Rank.BACKGROUND
-        if request.method in _LANES:
-            return Rank.RENEWAL if request.method in RENEWALS else Rank.RELEASE
+        if request.method in RENEWALS:
+            return Rank.BACKGROUND if self._is_background else Rank.RENEWAL
+        if request.method in _LANES or self._is_background:
+            return Rank.RELEASE
         return Rank.WAIT if request.wait_ms or request.method == "watch" else Rank.CALL
 
     def _look(self) -> int:

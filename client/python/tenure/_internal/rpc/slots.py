@@ -1,9 +1,11 @@
 """Limits how many calls have a connection at once, so that callers never use up the descriptors.
 
 Each kind of call has a lane with its own slots and its own queue, so a renewal never waits behind
-claims. Lanes are shared by all clients of a node. Each event loop has its own and the blocking
-client has one set, because a task that cannot run must not hold up a thread or another loop. A
-shared connection takes one slot for all its calls.
+claims. Among releases, renewals get every second slot that becomes free.
+
+Lanes are shared by all clients of a node. Each event loop has its own and the blocking client has
+one set, because a task that cannot run must not hold up a thread or another loop. A shared
+connection takes one slot for all its calls.
 
 There is no lock, since signal handlers may call the client. Racing threads can overfill a lane by a
 few slots, which the margin below the limit of open files absorbs.
@@ -80,6 +82,8 @@ class LaneSlots:
         self.in_use: set[weakref.ref[object]] = set()
         self.free = self.in_use.discard
         self.waiting: OrderedDict[Slot, None] = OrderedDict()
+        self.renewals: dict[Slot, None] = {}  # among those
+        self._is_renewals_turn = False
         self.lines: dict[object, weakref.ref[Line]] = {}
         self.size = 1  # as ``has_room`` has last found it
 
@@ -106,7 +110,7 @@ class LaneSlots:
     def admit_waiting(self) -> None:
         while self.waiting and self.has_room():
             try:
-                slot, _ = self.waiting.popitem(last=False)
+                slot = self._pop_next()
             except KeyError as error:  # Another thread has admitted the last one.
                 if not is_raised_in(error, _OURS):
                     raise
@@ -115,6 +119,13 @@ class LaneSlots:
             if slot.has_left:
                 self.in_use.discard(weakref.ref(slot))
             slot.wake()
+
+    def _pop_next(self) -> Slot:
+        self._is_renewals_turn = not self._is_renewals_turn
+        for slot in self.renewals.copy() if self._is_renewals_turn else ():
+            if self.waiting.pop(slot, True) is None:
+                return slot
+        return self.waiting.popitem(last=False)[0]
 
 
 Lanes = dict[Lane, LaneSlots]
@@ -151,10 +162,13 @@ class Slot:
     """A place in a lane for a ``with`` block. Entering never waits: see ``is_granted``. A caller
     that also waits for other things brings its own bell."""
 
-    def __init__(self, runtime: Runtime, queue: LaneSlots, bell: Bell | None = None) -> None:
+    def __init__(
+        self, runtime: Runtime, queue: LaneSlots, bell: Bell | None = None, is_renewal: bool = False
+    ) -> None:
         self._queue = queue
         self._runtime = runtime
         self._bell = bell
+        self._is_renewal = is_renewal
         self.is_granted = False
         self.has_left = False
 
@@ -164,12 +178,15 @@ class Slot:
         else:
             self._bell = self._bell or Bell(self._runtime)
             self._queue.waiting[self] = None
+            if self._is_renewal:
+                self._queue.renewals[self] = None
             self._queue.admit_waiting()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.has_left = True
         self._queue.waiting.pop(self, None)
+        self._queue.renewals.pop(self, None)
         self._queue.vacate(weakref.ref(self))
 
     def wake(self) -> None:
