@@ -14,7 +14,7 @@ from harness import Cluster
 from keeper_bed import LONG_MS, wait_for
 from tenure import Client, aio
 from tenure._internal.lease.releasing import Release
-from tenure._internal.rpc import slots, waiting
+from tenure._internal.rpc import lines, slots, waiting
 
 PROGRAM = Path(__file__).with_name("crowds.py")
 
@@ -57,6 +57,7 @@ def test_few_threads_of_a_crowd_wait_at_the_network_port_through_a_restart(monke
 
     asked, at_node, tokens, is_released, ask = set(), set(), [], False, waiting._Waiter._ask
     monkeypatch.setattr(waiting._Waiter, "_ask", record)
+    monkeypatch.setattr(lines, "_SHORT", 8)
     crowd = [threading.Thread(target=lock, daemon=True) for _ in range(100)]
     with Cluster(1, with_api=True) as cluster:
         with Client(cluster.url(token_file=cluster.token_file()), deadline_ms=60_000) as client:

@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from tenure import Kind, LockTimeoutError, Permit
-from tenure._internal.rpc import places, slots
+from tenure._internal.rpc import lines, places, slots
 
 pytestmark = pytest.mark.pure
 
@@ -23,9 +23,15 @@ ASKS = {
 
 
 @pytest.fixture
-def remote(monkeypatch):
+def network_port(monkeypatch):
     """The lines work as at the network port, which the node in memory lacks."""
     monkeypatch.setattr(places.Place, "_is_remote", True)
+
+
+@pytest.fixture
+def remote(network_port, monkeypatch):
+    """CROWD makes a long line."""
+    monkeypatch.setattr(lines, "_SHORT", 8)
 
 
 @pytest.fixture
@@ -165,6 +171,22 @@ async def test_a_waiter_behind_the_front_keeps_its_place_before_other_programs(w
     await world.at(12_000)
     await crowd.drain()
     assert list(crowd.served_ms) == [*CROWD, "other"]
+
+
+async def test_the_waiters_of_a_thread_pool_keep_their_places_in_a_stall(world, network_port):
+    crowd = await Crowd(world).gather_locks("fair lock", range(64))
+    world.node._tick()
+    world.node._clock_offset_ms += 11_000  # The node renews tickets meanwhile, the client does not.
+    await crowd.gather_locks("semaphore", ["other"], world.client("other"))
+    await crowd.drain()
+    assert list(crowd.served_ms) == [*range(64), "other"]
+
+
+@pytest.mark.parametrize("kind, method", [("fair lock", "acquire"), ("lock", "claim")])
+async def test_the_waiters_of_a_thread_pool_do_not_poll(world, network_port, kind, method):
+    crowd = await Crowd(world).gather_locks(kind, range(64))
+    await crowd.drain()
+    assert len(world.node.times(method)) == 2 * 64 + (method == "claim")  # a try and a wait each
 
 
 async def test_waiters_for_distinct_keys_make_one_call_each(world, remote):

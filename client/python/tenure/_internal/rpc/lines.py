@@ -30,7 +30,8 @@ Rank = tuple[int, int]
 _Entry = tuple[Rank, int, str | None, "weakref.ref[Member]"]  # rank, arrival, owner
 
 _LAST: Rank = (sys.maxsize, 0)
-_SPARE = 8  # At the network port, so many more wait at the node than the key has places.
+_SHORT = 63  # At the network port, a line is short up to so many more than the key has places.
+_SPARE = 8  # The front of a longer line has so many more than the key has places.
 _DOUBTFUL_SPARE = 32  # as many as one failure leaves: a front, and the polls that were under way
 _PLACES_IN_TROUBLE = 16  # After a failure, each member of the front costs a handshake.
 _TROUBLE_NS = 30_000 * NS_PER_MS
@@ -129,11 +130,12 @@ class Line:
                     one.wake()
 
     def is_short(self) -> bool:
-        """True if all members may wait at the node, in whatever order."""
+        """True if all members may wait at the node, in whatever order. That saves each a poll, and
+        the node keeps their tickets while the program stands still."""
         if not self._is_remote:
             return True
         last = (entry[-1]() for entry in self._entries[-2:-1])
-        return len(self) <= self._width() + _SPARE and all(one and one.is_front for one in last)
+        return len(self) <= self._width() + _SHORT and all(one and one.is_front for one in last)
 
     def is_first(self, member: Member) -> bool:
         """True for the first sure member that does not wait at the node."""
@@ -180,7 +182,7 @@ class Line:
             (doubtful if one.is_doubtful else sure).append(one)
         if all(one.is_front for one in sure[: width + self._spare // 4]):
             sure = []
-        for one in doubtful[: width + _SPARE + _DOUBTFUL_SPARE] + sure:
+        for one in doubtful[: width + _SHORT + _DOUBTFUL_SPARE] + sure:
             if not one.is_front:
                 one.is_front = True
                 one.wake()
