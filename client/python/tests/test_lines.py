@@ -228,6 +228,22 @@ async def test_waiters_that_repeat_a_call_with_stay_are_served_without_a_pause(w
     assert list(crowd.served_ms) == CROWD[:30]
 
 
+async def test_a_waiter_that_has_withdrawn_queues_at_the_end(world, remote):
+    async def call(name):
+        how = {"ttl_ms": TTL_MS, "owner": str(name)}
+        if name < 25:
+            await crowd.client.acquire("box", wait_ms=4000 - 100 * name, stay=True, **how)
+            await crowd.client.withdraw("box", owner=str(name))
+        await crowd.client.acquire("box", wait_ms=WAIT_MS, **how)
+        crowd.served_ms[name] = world.ms
+        await crowd.client.release("box", owner=str(name))
+
+    crowd = Crowd(world)
+    await crowd.gather(call)
+    await world.at(4500)
+    assert await crowd.drain() <= STEP_MS
+
+
 async def test_a_lock_that_has_timed_out_queues_at_the_end(world, remote):
     """Its owner is used again, but its ticket is gone."""
     async def call(name):
