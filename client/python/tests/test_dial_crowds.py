@@ -202,6 +202,28 @@ async def test_a_renewal_does_not_wait_for_the_dials_of_a_crowd(world, network, 
     await lock.release()
 
 
+async def test_waiters_keep_their_places_through_a_failover_to_a_distant_node(world, network):
+    async def wait(client, name):
+        async with client.lock("box", ttl_ms=3000, fair=True):
+            served.append(name)
+
+    holder, served, waits = world.client("you"), [], []
+    await holder.claim("box", ttl_ms=LONG_MS)
+    network.login_ms = 300
+    for name in range(40):
+        waits.append(asyncio.create_task(wait(network.client, name)))
+        await world.at(world.ms + 400)
+    waits.append(asyncio.create_task(wait(world.client("other"), 40)))
+    await world.at(world.ms + 100)
+    world.node.crash()
+    world.node.start()
+    world.node.fault = lambda _: 100
+    await world.at(world.ms + 8000)
+    await holder.release("box")
+    await asyncio.gather(*waits)
+    assert served == list(range(41))
+
+
 @pytest.fixture
 def unshared(monkeypatch):
     """Each call needs a slot and a connection, as in threads."""

@@ -137,6 +137,10 @@ class Line:
         last = (entry[-1]() for entry in self._entries[-2:-1])
         return len(self) <= self._width() + _SHORT and all(one and one.is_front for one in last)
 
+    def front_len_max(self) -> int:
+        """About how many members can wait at the node."""
+        return min(len(self), self._width() + _SHORT)
+
     def is_first(self, member: Member) -> bool:
         """True for the first sure member that does not wait at the node."""
         return self._first is member.entry

@@ -178,8 +178,17 @@ class Place(Member):
             self.is_at_node, self.is_front = False, self.is_front and line.is_short()
             if self._has_ticket:
                 self.is_doubtful, self.expiry_ms, line.may_have_lapsed = True, None, True
-                self.lapse_ns = 0 if self._is_remote else min(self.lapse_ns, self._half_life_ns())
+                self.lapse_ns = min(self.lapse_ns, self._lapse_after_failure_ns())
             line.arrange()
+
+    def _lapse_after_failure_ns(self) -> int:
+        """Lapsed members ask one after another, each on a new connection. Where that is slow, the
+        tickets that have survived would expire meanwhile, so their members ask at once."""
+        if not self._is_remote:
+            return self._half_life_ns()
+        remote, ticket_ns = self._pool.remote, self._ticket_ms * NS_PER_MS
+        turns_ns = remote.nodes.login_ns * self._line.front_len_max() if remote else 0
+        return now_ns() + ticket_ns if turns_ns > ticket_ns // 2 else 0
 
     def _half_life_ns(self) -> int:
         """Until when a ticket lasts at least, if a node has renewed it so far."""
