@@ -189,6 +189,26 @@ async def test_the_waiters_of_a_thread_pool_do_not_poll(world, network_port, kin
     assert len(world.node.times(method)) == 2 * 64 + (method == "claim")  # a try and a wait each
 
 
+async def test_a_wait_that_ends_behind_the_front_makes_two_calls(world, remote):
+    async def call(name):
+        wait_ms = WAIT_MS if name != "brief" else 500
+        return await crowd.client.acquire("box", ttl_ms=TTL_MS, wait_ms=wait_ms, owner=str(name))
+
+    crowd = Crowd(world)
+    await crowd.gather(call, CROWD[:FEW])
+    before, began_ms = len(world.node.times("acquire")), world.ms
+    assert not await call("brief") and world.ms >= began_ms + 500
+    assert len(world.node.times("acquire")) == before + 2
+    assert (await crowd.holder.describe("box")).waiting == FEW
+
+
+async def test_a_lone_waiter_without_a_slot_polls_ten_times_a_second(world, few_slots):
+    crowd = await Crowd(world).fill_slots()
+    await crowd.gather_locks("fair lock", ["lone"])
+    await world.at(950)
+    assert len(world.node.times("acquire")) <= 1 + 10
+
+
 async def test_waiters_for_distinct_keys_make_one_call_each(world, remote):
     holder, client, keys = world.client("you"), world.client(), list(map(str, CROWD))
     await holder.claim_many(keys, ttl_ms=TTL_MS)

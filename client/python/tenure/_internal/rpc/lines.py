@@ -77,7 +77,7 @@ class Line:
         self._first: _Entry | None = None
         self.latest: Rank = (0, 0)  # the highest rank so far
         self.may_have_lapsed = False  # saves a search while no member has lapsed
-        self.arranged_ns = self.moved_ns = now_ns()
+        self.arranged_ns, self.moved_ns = now_ns(), 0
         self._trouble_end_ns = 0
         self._next_leaver = itertools.count(1).__next__
 

@@ -57,7 +57,7 @@ async def wait_for_key(
             deadline_ns = min(limit_ns, at_ns + DEADLINE_MS_MAX * NS_PER_MS)
             call = Call(request.with_wait(part_ms, is_last), deadline_ns)
             try:
-                waiter = _Waiter(pool, call, wait.check, place, rest_ms <= part_ms_max)
+                waiter = _Waiter(pool, call, wait.check, place, rest_ms <= part_ms_max, is_last)
                 outcome = await waiter.run(answer)
             except TenureError as error:
                 again_ns = now_ns() + _PAUSE_NS
@@ -98,11 +98,18 @@ class _Waiter(Driver):
     then. The waiters that have the slots may be after other keys, and may never leave."""
 
     def __init__(
-        self, pool: Pool, call: Call, check: Callable[[], None], place: Place, ends_wait: bool
+        self,
+        pool: Pool,
+        call: Call,
+        check: Callable[[], None],
+        place: Place,
+        ends_wait: bool,
+        is_last: bool,
     ) -> None:
+        """A call that ``ends_wait`` is not the last if another has to end the ticket."""
         super().__init__(pool, call)
         self._check, self._place, self._ends_wait = check, place, ends_wait
-        self._is_at_node = False
+        self._is_last, self._is_at_node = is_last, False
         self._is_due: Callable[[], bool] | None = None
 
     async def _perform(self) -> None:
@@ -121,6 +128,9 @@ class _Waiter(Driver):
                     return
                 if not self._ends_wait and now_ns() >= end_ns:
                     return
+        is_refused = self._call.result is not None and self._call.request.method == request.method
+        if is_refused and self._ends_wait and not self._is_last and now_ns() >= end_ns:
+            return  # The last call follows at once.
         rest_ms = max((end_ns - now_ns()) // NS_PER_MS, 0)
         await self._ask(request.with_wait(rest_ms, is_last=True), place.may_wait())
 
