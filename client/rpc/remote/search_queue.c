@@ -1,14 +1,16 @@
 /* Whoever changes the queue hands out the turns that are due, and wakes their threads. Only the
- * first thread of a lane watches the time for the end of a pause. */
+ * first thread of a lane watches the time for the end of a pause.
+ *
+ * A thread sleeps on a semaphore. With an eventfd each, a crowd near the process's limit of open
+ * files would take every descriptor that becomes free, and no search could open a socket. */
 #include "client/rpc/remote/search_queue.h"
 
 #include <poll.h>
-#include <stdlib.h>
-#include <sys/eventfd.h>
+#include <time.h>
 
 #include "client/net/fork_lock.h"
 #include "client/rpc/base/io.h"
-#include "fsm/base/alloc.h"
+#include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
 /* How many searches of a lane run at once: before a node has answered, afterwards, and at most. */
@@ -44,27 +46,22 @@
 
 #define CALL_NS_MAX NS_PER_S /* a call that took longer has met an outage */
 
-#define BELL_USERS_MAX 16u
-#define NO_BELL_NS     (20 * NS_PER_MS) /* the sleep of a thread that cannot open an eventfd */
-
-/* An eventfd that is written once. A thread needs one since it also polls other descriptors.
- * Neighbours in a lane share one, or a crowd would use up the process's open files. Those that it
- * wakes in vain are near the front then, and get one each. */
-struct search_bell {
-    int fd; /* -1 if the process is out of descriptors */
-    unsigned user_count;
-    bool is_shared; /* more threads may use it */
-};
+/* A sleeping thread looks at the descriptors that may interrupt it. The pause between two looks
+ * grows with the waiting threads, so that all together look at most 4,000 times a second. */
+#define LOOK_NS_MIN  (5 * NS_PER_MS)
+#define LOOK_NS_STEP (NS_PER_MS / 4)
 
 static void dispatch(struct search_queue *queue, uint64_t now_ns);
 static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane);
 static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct search_find *find);
 static void note_given(struct search_queue *queue, uint64_t now_ns);
 static struct search_turn *turn_of(struct list *link);
-static void end_wait(struct search_turn *turn, enum search_turn_state state);
-static void take_bell(struct search_queue *queue, struct search_turn *turn, bool may_share);
-static void ring_bell(struct search_turn *turn);
-static void drop_bell(struct search_turn *turn);
+static void end_wait(struct search_queue *queue, struct search_turn *turn,
+                     enum search_turn_state state);
+static void wake(struct search_turn *turn);
+static bool sleep_until(struct search_turn *turn, uint64_t until_ns, const int interrupt_fds[2],
+                        uint64_t look_ns);
+static bool await_bell(struct search_turn *turn, uint64_t length_ns);
 
 void search_queue_init(struct search_queue *queue)
 {
@@ -84,6 +81,8 @@ void search_queue_join(struct search_queue *queue, struct search_turn *turn, uin
     }
     list_init(&turn->link);
     list_prepend(before, &turn->link);
+    queue->waiting_count++;
+    CHECK(sem_init(&turn->bell, 0, 0) == 0);
     turn->state = SEARCH_TURN_WAITING;
     turn->state_ns = now_ns;
     dispatch(queue, now_ns);
@@ -92,26 +91,18 @@ void search_queue_join(struct search_queue *queue, struct search_turn *turn, uin
 enum search_turn_state search_queue_await(struct search_queue *queue, struct search_turn *turn,
                                           uint64_t deadline_ns, const int interrupt_fds[2])
 {
-    struct pollfd files[3] = {{.events = POLLIN}, {.events = POLLIN}, {.events = POLLIN}};
-    for (unsigned i = 0; i < 2; i++) {
-        files[i].fd = interrupt_fds[i] > 0 ? interrupt_fds[i] : -1;
-    }
     fork_lock_take(FORK_LOCK_REMOTE);
-    for (bool is_first_sleep = true; turn->state == SEARCH_TURN_WAITING; is_first_sleep = false) {
-        take_bell(queue, turn, is_first_sleep);
+    while (turn->state == SEARCH_TURN_WAITING) {
         bool is_first = queue->lanes[turn->rank.lane].waiting.next == &turn->link;
         turn->wake_ns = is_first ? turn_due_ns(queue, turn->rank.lane) : UINT64_MAX;
-        files[2].fd = turn->bell->fd;
-        if (files[2].fd < 0) {
-            turn->wake_ns = min_u64(turn->wake_ns, io_system()->now(NULL) + NO_BELL_NS);
-        }
         uint64_t until_ns = min_u64(turn->wake_ns, deadline_ns);
+        uint64_t look_ns = LOOK_NS_MIN + queue->waiting_count * LOOK_NS_STEP;
         fork_lock_release(FORK_LOCK_REMOTE);
-        (void)io_system_poll(files, 3, until_ns);
+        bool is_interrupted = sleep_until(turn, until_ns, interrupt_fds, look_ns);
         fork_lock_take(FORK_LOCK_REMOTE);
-        drop_bell(turn);
+        turn->wake_ns = 0;
         uint64_t now_ns = io_system()->now(NULL);
-        bool gives_up = files[0].revents != 0 || files[1].revents != 0 || now_ns >= deadline_ns;
+        bool gives_up = is_interrupted || now_ns >= deadline_ns;
         if (gives_up && turn->state != SEARCH_TURN_GIVEN) {
             search_queue_leave(queue, turn, now_ns);
         } else {
@@ -127,11 +118,14 @@ void search_queue_leave(struct search_queue *queue, struct search_turn *turn, ui
 {
     if (turn->state == SEARCH_TURN_WAITING) {
         list_remove(&turn->link);
+        queue->waiting_count--;
     } else if (turn->state == SEARCH_TURN_SEARCHING) {
         CHECK(queue->lanes[turn->rank.lane].running > 0);
         queue->lanes[turn->rank.lane].running--;
     }
-    drop_bell(turn);
+    if (turn->state != SEARCH_TURN_OUT) {
+        CHECK(sem_destroy(&turn->bell) == 0);
+    }
     turn->state = SEARCH_TURN_OUT;
     dispatch(queue, now_ns);
 }
@@ -150,7 +144,7 @@ bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, u
             struct search_turn *turn = turn_of(link);
             if (turn->takes_idle) {
                 turn->conn = conn;
-                end_wait(turn, SEARCH_TURN_GIVEN);
+                end_wait(queue, turn, SEARCH_TURN_GIVEN);
                 note_given(queue, now_ns);
                 dispatch(queue, now_ns);
                 return true;
@@ -177,7 +171,7 @@ void search_queue_note_found(struct search_queue *queue, const struct search_fin
             struct search_turn *turn = turn_of(link);
             if (turn->silent_epoch != 0 && turn->silent_epoch != find->epoch) {
                 turn->status = STATUS_OK;
-                end_wait(turn, SEARCH_TURN_ANSWERED);
+                end_wait(queue, turn, SEARCH_TURN_ANSWERED);
             }
         }
     }
@@ -208,7 +202,7 @@ void search_queue_note_refusal(struct search_queue *queue, const struct search_t
             struct search_turn *other = turn_of(link);
             if (other->state_ns <= turn->state_ns) {
                 other->status = status;
-                end_wait(other, SEARCH_TURN_ANSWERED);
+                end_wait(queue, other, SEARCH_TURN_ANSWERED);
             }
         }
     }
@@ -230,13 +224,13 @@ static void dispatch(struct search_queue *queue, uint64_t now_ns)
             uint64_t due_ns = turn_due_ns(queue, i);
             if (now_ns < due_ns) {
                 if (first->wake_ns > due_ns) {
-                    ring_bell(first);
+                    wake(first);
                 }
                 break;
             }
             first->state_ns = now_ns;
             first->is_alone = lane->running == 0;
-            end_wait(first, SEARCH_TURN_SEARCHING);
+            end_wait(queue, first, SEARCH_TURN_SEARCHING);
             lane->running++;
             lane->begun_ns = now_ns;
             lane->given_count = queue->given_count;
@@ -296,45 +290,52 @@ static struct search_turn *turn_of(struct list *link)
     return CONTAINER_OF(link, struct search_turn, link);
 }
 
-static void end_wait(struct search_turn *turn, enum search_turn_state state)
+static void end_wait(struct search_queue *queue, struct search_turn *turn,
+                     enum search_turn_state state)
 {
     list_remove(&turn->link);
+    queue->waiting_count--;
     turn->state = state;
-    ring_bell(turn);
+    wake(turn);
 }
 
-static void take_bell(struct search_queue *queue, struct search_turn *turn, bool may_share)
+static void wake(struct search_turn *turn)
 {
-    bool is_first = turn->link.prev == &queue->lanes[turn->rank.lane].waiting;
-    struct search_bell *bell = may_share && !is_first ? turn_of(turn->link.prev)->bell : NULL;
-    if (bell == NULL || !bell->is_shared || bell->user_count == BELL_USERS_MAX) {
-        bell = xmalloc(sizeof *bell);
-        *bell = (struct search_bell){.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
-                                     .is_shared = may_share && !is_first};
-        if (bell->fd >= 0) {
-            io_system_adopt(bell->fd); /* so that a forked child closes it */
+    if (turn->wake_ns != 0) {
+        turn->wake_ns = 0;
+        CHECK(sem_post(&turn->bell) == 0);
+    }
+}
+
+/* Sleeps until the thread is woken, or until `until_ns`. Returns true if one of `interrupt_fds` is
+ * readable, at which it looks after each `look_ns`. */
+static bool sleep_until(struct search_turn *turn, uint64_t until_ns, const int interrupt_fds[2],
+                        uint64_t look_ns)
+{
+    struct pollfd files[2];
+    for (unsigned i = 0; i < 2; i++) {
+        files[i] =
+            (struct pollfd){.fd = interrupt_fds[i] > 0 ? interrupt_fds[i] : -1, .events = POLLIN};
+    }
+    bool looks = files[0].fd >= 0 || files[1].fd >= 0;
+    for (;;) {
+        uint64_t left_ns = sub_or_zero_u64(until_ns, io_system()->now(NULL));
+        uint64_t length_ns = min_u64(left_ns, looks ? look_ns : NS_PER_S);
+        bool is_woken = await_bell(turn, length_ns);
+        bool is_interrupted = looks && poll(files, 2, 0) > 0;
+        if (is_woken || is_interrupted || length_ns == left_ns) {
+            return is_interrupted;
         }
     }
-    bell->user_count++;
-    turn->bell = bell;
 }
 
-static void ring_bell(struct search_turn *turn)
+/* Returns true if the bell has rung within `length_ns`. A signal also ends the wait. */
+static bool await_bell(struct search_turn *turn, uint64_t length_ns)
 {
-    if (turn->bell != NULL && turn->bell->fd >= 0) {
-        turn->bell->is_shared = false;
-        (void)eventfd_write(turn->bell->fd, 1);
-    }
-}
-
-static void drop_bell(struct search_turn *turn)
-{
-    struct search_bell *bell = turn->bell;
-    turn->bell = NULL;
-    if (bell != NULL && --bell->user_count == 0) {
-        if (bell->fd >= 0) {
-            io_system()->close(NULL, bell->fd, true);
-        }
-        free(bell);
-    }
+    struct timespec until;
+    CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
+    uint64_t ns = (uint64_t)until.tv_nsec + length_ns;
+    until.tv_sec += (time_t)(ns / NS_PER_S);
+    until.tv_nsec = (long)(ns % NS_PER_S);
+    return sem_clockwait(&turn->bell, CLOCK_MONOTONIC, &until) == 0;
 }

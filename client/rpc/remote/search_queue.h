@@ -14,6 +14,7 @@
 #ifndef CLIENT_RPC_REMOTE_SEARCH_QUEUE_H_
 #define CLIENT_RPC_REMOTE_SEARCH_QUEUE_H_
 
+#include <semaphore.h>
 #include <stdint.h>
 
 #include "fsm/base/list.h"
@@ -46,8 +47,6 @@ enum search_turn_state {
     SEARCH_TURN_ANSWERED, /* another thread's search has ended with `status` */
 };
 
-struct search_bell;
-
 /* One thread's place in the queue. The thread sets the first three fields, and zeroes the rest. */
 struct search_turn {
     struct search_rank rank;
@@ -61,8 +60,8 @@ struct search_turn {
     enum status status;
 
     struct list link;
-    struct search_bell *bell; /* what wakes the thread; NULL while it is awake */
-    uint64_t wake_ns;         /* when it wakes by itself */
+    sem_t bell;       /* wakes the thread */
+    uint64_t wake_ns; /* when it wakes by itself; 0 once it is awake or the bell has rung */
 };
 
 struct search_queue {
@@ -74,6 +73,7 @@ struct search_queue {
         uint64_t begun_ns;     /* when its latest search began */
         uint64_t paused_ns;    /* no search begins before this time */
     } lanes[SEARCH_LANE_COUNT];
+    unsigned waiting_count; /* of all lanes */
     uint64_t found_ns;      /* when a search last found a node with a leader */
     unsigned conn_count;    /* the client's connections then; 0 if that node has failed since */
     uint64_t round_trip_ns; /* to that node */

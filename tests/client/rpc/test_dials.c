@@ -6,6 +6,7 @@
 #include "tests/unit.h"
 
 #include <arpa/inet.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -183,6 +184,41 @@ UNIT_WITH(test_dials__a_renewal_does_not_wait_behind_a_crowd, set_up, tear_down)
     unsigned running = bed.client->remote->queue.lanes[SEARCH_LANE_RENEWAL].running;
     remote_unlock();
     assert_int_equal(running, 1);
+}
+
+static unsigned count_open_files(void)
+{
+    unsigned count = 0;
+    for (int fd = 0; fd < 1024; fd++) {
+        count += fcntl(fd, F_GETFD) >= 0 ? 1 : 0;
+    }
+    return count;
+}
+
+static void *await_connection(void *ctx)
+{
+    const struct remote_need need = {
+        .deadline_ns = UINT64_MAX, .cancel_fd = bed.cancel_fd, .rank = *(struct search_rank *)ctx};
+    int conn = -1;
+    CHECK(remote_connect(bed.client->remote, &need, &conn) == STATUS_NOT_CONNECTED);
+    return NULL;
+}
+
+/* Near the process's limit, they would take the descriptor that the next search needs. */
+UNIT_WITH(test_dials__waiting_threads_hold_no_descriptors, set_up, tear_down)
+{
+    static struct search_rank ranks[CROWD];
+    unsigned before = count_open_files();
+    remote_lock(bed.client->remote);
+    bed.client->remote->queue.lanes[SEARCH_LANE_WAIT].paused_ns = UINT64_MAX;
+    remote_unlock();
+    for (unsigned i = 0; i < CROWD; i++) {
+        ranks[i] = (struct search_rank){SEARCH_LANE_WAIT, CROWD - i};
+        assert_int_equal(
+            pthread_create(&bed.threads[bed.thread_count++], NULL, await_connection, &ranks[i]), 0);
+    }
+    await_lane(SEARCH_LANE_WAIT, CROWD);
+    assert_int_equal(count_open_files(), before);
 }
 
 UNIT_WITH(test_dials__a_watch_does_not_dial_beside_a_renewal, set_up, tear_down)

@@ -250,7 +250,7 @@ static void *pass_turn_on(void *ctx)
 static bool is_asleep(const struct search_turn *turn)
 {
     fork_lock_take(FORK_LOCK_REMOTE);
-    bool asleep = turn->bell != NULL || turn->state != SEARCH_TURN_WAITING;
+    bool asleep = turn->wake_ns != 0 || turn->state != SEARCH_TURN_WAITING;
     fork_lock_release(FORK_LOCK_REMOTE);
     return asleep;
 }
