@@ -54,7 +54,7 @@
 static void dispatch(struct search_queue *queue, uint64_t now_ns);
 static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane);
 static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct search_find *find);
-static void note_given(struct search_queue *queue, uint64_t now_ns);
+static void note_given(struct search_queue *queue, enum search_lane taker, uint64_t now_ns);
 static struct search_turn *turn_of(struct list *link);
 static void end_wait(struct search_queue *queue, struct search_turn *turn,
                      enum search_turn_state state);
@@ -145,7 +145,7 @@ bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, u
             if (turn->takes_idle) {
                 turn->conn = conn;
                 end_wait(queue, turn, SEARCH_TURN_GIVEN);
-                note_given(queue, now_ns);
+                note_given(queue, turn->rank.lane, now_ns);
                 dispatch(queue, now_ns);
                 return true;
             }
@@ -233,12 +233,12 @@ static void dispatch(struct search_queue *queue, uint64_t now_ns)
             end_wait(queue, first, SEARCH_TURN_SEARCHING);
             lane->running++;
             lane->begun_ns = now_ns;
-            lane->given_count = queue->given_count;
+            lane->given_count = 0;
         }
     }
 }
 
-/* Returns when the next search of a lane may begin, unless something happens before. */
+/* Returns when the first thread of a lane may search, unless something happens before. */
 static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane)
 {
     const struct search_queue_lane *own = &queue->lanes[lane];
@@ -251,9 +251,9 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
     if (own->running >= running_max) {
         due_ns = max_u64(due_ns, own->begun_ns + HUNG_NS);
     }
-    if (lane != SEARCH_LANE_RENEWAL && queue->conn_count >= AMPLE_CONN_COUNT + distance &&
-        queue->given_count - own->given_count < GIVEN_PER_SEARCH) {
-        due_ns = max_u64(due_ns, queue->supplied_ns);
+    if (turn_of(own->waiting.next)->takes_idle && own->given_count < GIVEN_PER_SEARCH &&
+        queue->conn_count >= AMPLE_CONN_COUNT + distance) {
+        due_ns = max_u64(due_ns, own->supplied_ns);
     }
     if (lane == SEARCH_LANE_WAIT && queue->conn_count == 0 && renewals->running > 0) {
         due_ns = max_u64(due_ns, renewals->begun_ns + YIELD_NS);
@@ -275,14 +275,20 @@ static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct 
 
 /* If no call waits at the node, a connection becomes idle every `call_ns` / `conn_count`. So
  * `supplied_ns` stays ahead of the clock while about an eighth of the connections circulate, on a
- * machine of any speed. It is a few calls ahead at most, since replies come in batches. */
-static void note_given(struct search_queue *queue, uint64_t now_ns)
+ * machine of any speed. It is a few calls ahead at most, since replies come in batches.
+ *
+ * A connection counts only for the lanes that could have had it: a later one gets none while an
+ * earlier one has waiters. A renewal never relies on idle connections. */
+static void note_given(struct search_queue *queue, enum search_lane taker, uint64_t now_ns)
 {
     uint64_t call_ns = max_u64(queue->call_ns, queue->round_trip_ns);
     uint64_t share_ns = 8 * call_ns / max_u64(queue->conn_count, 1);
-    queue->supplied_ns = max_u64(queue->supplied_ns, now_ns) + share_ns;
-    queue->supplied_ns = min_u64(queue->supplied_ns, now_ns + 4 * call_ns);
-    queue->given_count++;
+    for (enum search_lane i = SEARCH_LANE_CALL; i <= taker; i++) {
+        struct search_queue_lane *lane = &queue->lanes[i];
+        lane->supplied_ns = max_u64(lane->supplied_ns, now_ns) + share_ns;
+        lane->supplied_ns = min_u64(lane->supplied_ns, now_ns + 4 * call_ns);
+        lane->given_count++;
+    }
 }
 
 static struct search_turn *turn_of(struct list *link)

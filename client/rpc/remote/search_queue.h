@@ -69,9 +69,10 @@ struct search_queue {
         struct list waiting;
         unsigned running;
         unsigned failed_dials; /* since a node with a leader last answered */
-        unsigned given_count;  /* the queue's, when its latest search began */
+        unsigned given_count;  /* the idle connections on offer since its latest search began */
         uint64_t begun_ns;     /* when its latest search began */
         uint64_t paused_ns;    /* no search begins before this time */
+        uint64_t supplied_ns;  /* until when it can expect more idle connections */
     } lanes[SEARCH_LANE_COUNT];
     unsigned waiting_count; /* of all lanes */
     uint64_t found_ns;      /* when a search last found a node with a leader */
@@ -79,9 +80,7 @@ struct search_queue {
     uint64_t round_trip_ns; /* to that node */
     uint64_t found_count;
     uint64_t paths_ns[SEARCH_PATH_COUNT]; /* search_find.path_ns of the latest searches */
-    unsigned given_count; /* the idle connections that were passed on; it may wrap around */
-    uint64_t call_ns;     /* how long the latest call took that did not wait at the node */
-    uint64_t supplied_ns; /* until when more idle connections are to be expected */
+    uint64_t call_ns; /* how long the latest call took that did not wait at the node */
 };
 
 /* Also makes a forked child forget its parent's threads. */

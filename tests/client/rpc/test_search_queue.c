@@ -215,6 +215,22 @@ UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 1);
 }
 
+UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_up, NULL)
+{
+    give_to_crowd(127);
+    struct search_turn wait;
+    join(&wait, SEARCH_LANE_WAIT, now_ns);
+    assert_int_equal(wait.state, SEARCH_TURN_SEARCHING);
+}
+
+UNIT_WITH(test_search_queue__idle_connections_put_off_nobody_who_cannot_use_them, set_up, NULL)
+{
+    give_to_crowd(127);
+    struct search_turn turn = {.rank.lane = SEARCH_LANE_CALL};
+    search_queue_join(&queue, &turn, now_ns);
+    assert_int_equal(turn.state, SEARCH_TURN_SEARCHING);
+}
+
 UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_WAIT);
