@@ -223,10 +223,14 @@ static enum status review_answer(struct remote *remote, struct remote_call *call
     }
     if (reply->status == STATUS_OK && reply->clock_ms != 0 && !reply->stale &&
         (call->channel_id != 0 || proto_method_reads(reply->method))) {
+        struct remote_link *link = remote_link_of(remote, step->conn);
         remote_lock(remote);
         remote->channel.clock_ms = reply->clock_ms;
+        if (call->channel_id != 0 && link->conn->heard_ns > link->sent_ns) {
+            search_queue_note_write(&remote->queue, link->conn->heard_ns - link->sent_ns);
+        }
         remote_unlock();
-        remote_note_leader(remote, remote_link_of(remote, step->conn), true);
+        remote_note_leader(remote, link, true);
     } else if (reply->status != STATUS_OK &&
                remote_note_answer(remote, step->conn, reply->status) &&
                (reply->status == STATUS_DENIED || !call->moved)) {

@@ -19,7 +19,8 @@
 #define RUNNING_MAX   64u
 
 /* A far node needs more connections, and more searches at once, to keep a processor busy: one for
- * each DISTANCE_NS of the round trip. Up to NEAR_NS may be due to a busy machine. */
+ * each DISTANCE_NS of the round trip. Up to NEAR_NS may be due to a busy machine. A cluster
+ * that commits slowly also needs more connections, so its quickest write counts as a distance. */
 #define NEAR_NS     (10 * NS_PER_MS)
 #define DISTANCE_NS (2 * NS_PER_MS / 5)
 
@@ -53,6 +54,7 @@
 
 static void dispatch(struct search_queue *queue, uint64_t now_ns);
 static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane lane);
+static uint64_t distance_of(uint64_t ns);
 static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct search_find *find);
 static void note_given(struct search_queue *queue, enum search_lane taker, uint64_t now_ns);
 static struct search_turn *turn_of(struct list *link);
@@ -154,6 +156,11 @@ bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, u
     return false;
 }
 
+void search_queue_note_write(struct search_queue *queue, uint64_t write_ns)
+{
+    queue->write_ns = queue->write_ns == 0 ? write_ns : min_u64(queue->write_ns, write_ns);
+}
+
 void search_queue_note_found(struct search_queue *queue, const struct search_find *find,
                              uint64_t now_ns)
 {
@@ -243,7 +250,8 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
 {
     const struct search_queue_lane *own = &queue->lanes[lane];
     const struct search_queue_lane *renewals = &queue->lanes[SEARCH_LANE_RENEWAL];
-    uint64_t distance = sub_or_zero_u64(queue->round_trip_ns, NEAR_NS) / DISTANCE_NS;
+    uint64_t distance = distance_of(queue->round_trip_ns);
+    uint64_t ample_count = AMPLE_CONN_COUNT + max_u64(distance, distance_of(queue->write_ns));
     uint64_t running_max = own->failed_dials > 0    ? 1
                            : queue->conn_count == 0 ? RUNNING_FIRST
                                                     : min_u64(RUNNING_MIN + distance, RUNNING_MAX);
@@ -252,13 +260,18 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
         due_ns = max_u64(due_ns, own->begun_ns + HUNG_NS);
     }
     if (turn_of(own->waiting.next)->takes_idle && own->given_count < GIVEN_PER_SEARCH &&
-        queue->conn_count >= AMPLE_CONN_COUNT + distance) {
+        queue->conn_count >= ample_count) {
         due_ns = max_u64(due_ns, own->supplied_ns);
     }
     if (lane == SEARCH_LANE_WAIT && queue->conn_count == 0 && renewals->running > 0) {
         due_ns = max_u64(due_ns, renewals->begun_ns + YIELD_NS);
     }
     return due_ns;
+}
+
+static uint64_t distance_of(uint64_t ns)
+{
+    return sub_or_zero_u64(ns, NEAR_NS) / DISTANCE_NS;
 }
 
 /* A busy node must not look far, or it would get even more handshakes. The kernel's measure does

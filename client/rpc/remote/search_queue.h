@@ -80,7 +80,8 @@ struct search_queue {
     uint64_t round_trip_ns; /* to that node */
     uint64_t found_count;
     uint64_t paths_ns[SEARCH_PATH_COUNT]; /* search_find.path_ns of the latest searches */
-    uint64_t call_ns; /* how long the latest call took that did not wait at the node */
+    uint64_t call_ns;  /* how long the latest call took that did not wait at the node */
+    uint64_t write_ns; /* the quickest write so far; 0 before the first */
 };
 
 /* Also makes a forked child forget its parent's threads. */
@@ -103,6 +104,9 @@ bool search_queue_has_waiters(const struct search_queue *queue, enum search_lane
 /* Gives an idle connection to a waiting thread. Returns false if none can use it. `call_ns` is how
  * long its last call took, or 0 if that may have waited at the node. */
 bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, uint64_t now_ns);
+
+/* Records that a write was answered after `write_ns`. */
+void search_queue_note_write(struct search_queue *queue, uint64_t write_ns);
 
 /* What a search has found: a node that has a leader. */
 struct search_find {

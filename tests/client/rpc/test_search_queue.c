@@ -215,6 +215,18 @@ UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 1);
 }
 
+UNIT_WITH(test_search_queue__slow_commits_get_more_connections_and_a_busy_node_none, set_up, NULL)
+{
+    search_queue_note_write(&queue, 100 * NS_PER_MS);
+    give_to_crowd(100);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
+    search_queue_init(&queue);
+    search_queue_note_write(&queue, NS_PER_MS);
+    search_queue_note_write(&queue, 100 * NS_PER_MS);
+    give_to_crowd(100);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 0);
+}
+
 UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_up, NULL)
 {
     give_to_crowd(127);
