@@ -269,6 +269,7 @@ void remote_suspect(struct remote *remote, uint64_t epoch)
         remote->calm_ns = 0;
         search_queue_note_trouble(&remote->queue);
         remote->target_failed = true;
+        remote->silent_ns = remote->silent_epoch == epoch ? remote->silent_ns : remote->moved_ns;
         remote->silent_epoch = epoch;
     }
     remote_unlock();
@@ -468,7 +469,10 @@ static void accept_result(struct search *search, const struct dial_result *resul
 {
     struct remote *remote = search->remote;
     const struct remote_link *silent = search->silent;
-    bool leaves_silent = remote->epoch == (silent != NULL ? silent->epoch : remote->silent_epoch);
+    /* A search from before the silence may end before the node has had time to answer a probe. */
+    bool leaves_silent = silent != NULL ? remote->epoch == silent->epoch
+                                        : remote->epoch == remote->silent_epoch &&
+                                              search->turn.state_ns >= remote->silent_ns;
     if (leaves_silent) {
         remote->epoch++; /* behind a load balancer the address stays the same */
     }

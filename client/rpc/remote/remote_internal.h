@@ -45,6 +45,7 @@ struct remote {
     bool has_searched;
     uint64_t epoch;
     uint64_t silent_epoch; /* equals `epoch` while the client's node is silent */
+    uint64_t silent_ns;    /* since when it is */
     uint64_t moved_ns;     /* when the client or its balancer last saw a node fail, or 0 */
     uint64_t calm_ns;      /* see dial_plan.calm_ns */
 

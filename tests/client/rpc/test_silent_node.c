@@ -1,0 +1,140 @@
+/* When a new connection makes a client give up those to its silent node. The node is this program's
+ * own port, which answers a login when the test says so. */
+#include "client/net/token_file.h"
+#include "client/rpc/remote/remote_internal.h"
+#include "tests/unit.h"
+
+#include <arpa/inet.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+static struct bed {
+    int listener;
+    int token_fd;
+    int ca_fd;
+    SSL_CTX *tls;
+    struct remote *remote;
+} bed;
+
+static void make_certificate(void)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    X509 *certificate = X509_new();
+    X509_EXTENSION *name = X509V3_EXT_conf_nid(NULL, NULL, NID_subject_alt_name, "IP:127.0.0.1");
+    BIO *file = BIO_new_fd(bed.ca_fd, BIO_NOCLOSE);
+    assert_true(
+        X509_set_version(certificate, X509_VERSION_3) &&
+        X509_gmtime_adj(X509_getm_notBefore(certificate), -3600) &&
+        X509_gmtime_adj(X509_getm_notAfter(certificate), 3600) &&
+        X509_add_ext(certificate, name, -1) && X509_set_pubkey(certificate, key) &&
+        X509_sign(certificate, key, EVP_sha256()) && PEM_write_bio_X509(file, certificate) &&
+        SSL_CTX_use_certificate(bed.tls, certificate) && SSL_CTX_use_PrivateKey(bed.tls, key));
+    BIO_free(file);
+    X509_EXTENSION_free(name);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    bed = (struct bed){.listener = socket(AF_INET, SOCK_STREAM, 0),
+                       .token_fd = memfd_create("token", 0),
+                       .ca_fd = memfd_create("ca", 0),
+                       .tls = SSL_CTX_new(TLS_server_method())};
+    make_certificate();
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof address;
+    assert_int_equal(bind(bed.listener, (struct sockaddr *)&address, len), 0);
+    assert_int_equal(listen(bed.listener, 16), 0);
+    assert_int_equal(getsockname(bed.listener, (struct sockaddr *)&address, &len), 0);
+    int digit_count = (int)(TOKEN_FILE_TOKEN_LEN - strlen(TOKEN_FILE_PREFIX));
+    assert_true(dprintf(bed.token_fd, "%s%0*d", TOKEN_FILE_PREFIX, digit_count, 0) > 0);
+    char url[128];
+    (void)snprintf(url, sizeof url,
+                   "tenure://127.0.0.1:%u?token_file=/proc/self/fd/%d&ca_file=/proc/self/fd/%d",
+                   (unsigned)ntohs(address.sin_port), bed.token_fd, bed.ca_fd);
+    const char *rule = NULL;
+    bed.remote = remote_create(url, &rule);
+    assert_non_null(bed.remote);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    for (unsigned conn = 0; conn < bed.remote->link_cap; conn++) {
+        if (bed.remote->links[conn] != NULL) {
+            remote_conn_destroy(remote_detach(bed.remote, (int)conn));
+        }
+    }
+    remote_destroy(bed.remote);
+    SSL_CTX_free(bed.tls);
+    return close(bed.listener) | close(bed.token_fd) | close(bed.ca_fd);
+}
+
+static void answer_login(int fd)
+{
+    const struct proto_field leader = {
+        .name = slice_text("has_leader"), .kind = PROTO_VALUE_KIND_BOOL, .number = 1};
+    const struct proto_reply reply = {.id = REMOTE_CONN_ID_FIRST,
+                                      .method = PROTO_METHOD_HELLO,
+                                      .fields = &leader,
+                                      .field_count = 1};
+    struct buf out;
+    buf_init(&out, 1024);
+    proto_encode_reply(&reply, &out);
+    char login[1024];
+    SSL *ssl = SSL_new(bed.tls);
+    assert_true(SSL_set_fd(ssl, fd) == 1 && SSL_accept(ssl) == 1 &&
+                SSL_read(ssl, login, sizeof login) > 0 &&
+                SSL_write(ssl, out.base, (int)out.len) > 0);
+    SSL_free(ssl);
+    buf_deinit(&out);
+}
+
+static void *connect_once(void *out_conn)
+{
+    const struct remote_need need = {.deadline_ns = UINT64_MAX};
+    CHECK(remote_connect(bed.remote, &need, out_conn) == STATUS_OK);
+    return NULL;
+}
+
+/* Opens a connection. The node of `silenced`, unless that is NULL, becomes silent meanwhile. */
+static const struct remote_link *open_link(const struct remote_link *silenced)
+{
+    pthread_t thread;
+    int conn = -1;
+    assert_int_equal(pthread_create(&thread, NULL, connect_once, &conn), 0);
+    int fd = accept(bed.listener, NULL, NULL);
+    if (silenced != NULL) {
+        remote_suspect(bed.remote, silenced->epoch);
+    }
+    answer_login(fd);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(close(fd), 0);
+    return remote_link_of(bed.remote, conn);
+}
+
+/* A growing pool always has such searches, so each call that times out would retire the pool. */
+UNIT_WITH(test_silent_node__a_search_from_before_the_silence_retires_nothing, set_up, tear_down)
+{
+    const struct remote_link *first = open_link(NULL);
+    (void)open_link(first);
+    assert_true(remote_is_current(bed.remote, first));
+}
+
+UNIT_WITH(test_silent_node__a_later_search_retires_its_connections, set_up, tear_down)
+{
+    const struct remote_link *first = open_link(NULL);
+    remote_suspect(bed.remote, first->epoch);
+    const struct remote_link *second = open_link(first);
+    assert_false(remote_is_current(bed.remote, first));
+    assert_true(remote_is_current(bed.remote, second));
+}
