@@ -135,10 +135,11 @@ void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled
     if (client->parent != NULL && pooled_conn_leave(&client->dedicated, pooled)) {
         return;
     }
-    if (client->remote != NULL && pooled->conn >= 0 && remote_give(client->remote, pooled->conn)) {
+    struct tenure_client *root = client_root(client);
+    if (client->remote != NULL && pooled->conn >= 0 &&
+        remote_give(client->remote, pooled->conn, atomic_load(&root->idle[0]) == NULL)) {
         pooled->conn = -1;
     }
-    struct tenure_client *root = client_root(client);
     if (pooled->bulk && pooled_conn_leave(&root->idle_bulk, pooled)) {
         return;
     }

@@ -57,8 +57,11 @@ void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN]);
 NODISCARD enum status remote_reuse(struct remote *remote, int conn, const struct remote_need *need);
 
 /* Gives an idle connection to a thread that waits in remote_connect(). Returns false, and leaves it
- * with the caller, if there is none or the connection is in doubt. */
-bool remote_give(struct remote *remote, int conn);
+ * with the caller, if there is none or the connection is in doubt.
+ *
+ * If the client has no other (`is_last`), the connection of a wait does not go to another wait. The
+ * release of what it was granted would need a handshake, for which the key's waiters would wait. */
+bool remote_give(struct remote *remote, int conn, bool is_last);
 
 /* Tells the client that a reply on `conn` is overdue. Unless the node answers its probes, the next
  * wait on `conn` searches for another node at once. */

@@ -98,7 +98,7 @@ enum status remote_reuse(struct remote *remote, int conn, const struct remote_ne
                                                                          : STATUS_NOT_CONNECTED;
 }
 
-bool remote_give(struct remote *remote, int conn)
+bool remote_give(struct remote *remote, int conn, bool is_last)
 {
     remote_lock(remote);
     const struct remote_link *link = remote->links[conn];
@@ -106,8 +106,11 @@ bool remote_give(struct remote *remote, int conn)
                     !is_in_doubt(link) && link->conn->process == remote->process;
     bool is_call = link->rank.lane == SEARCH_LANE_CALL;
     uint64_t call_ns = is_call ? sub_or_zero_u64(link->conn->heard_ns, link->sent_ns) : 0;
-    bool given =
-        is_sound && search_queue_give(&remote->queue, conn, call_ns, io_system()->now(NULL));
+    bool is_reserved = is_last && link->rank.lane == SEARCH_LANE_WAIT &&
+                       !search_queue_has_waiters(&remote->queue, SEARCH_LANE_RENEWAL) &&
+                       !search_queue_has_waiters(&remote->queue, SEARCH_LANE_CALL);
+    bool given = is_sound && !is_reserved &&
+                 search_queue_give(&remote->queue, conn, call_ns, io_system()->now(NULL));
     remote_unlock();
     return given;
 }

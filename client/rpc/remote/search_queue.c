@@ -47,6 +47,10 @@
 
 #define CALL_NS_MAX NS_PER_S /* a call that took longer has met an outage */
 
+/* Handshakes slow a node that hands a key from waiter to waiter. So a connection that goes to a
+ * wait puts that lane's searches off for at least the time of one: a faster queue needs none. */
+#define HANDSHAKE_NS (10 * NS_PER_MS)
+
 /* A sleeping thread looks at the descriptors that may interrupt it. The pause between two looks
  * grows with the waiting threads, so that all together look at most 4,000 times a second. */
 #define LOOK_NS_MIN  (5 * NS_PER_MS)
@@ -298,8 +302,9 @@ static void note_given(struct search_queue *queue, enum search_lane taker, uint6
     uint64_t share_ns = 8 * call_ns / max_u64(queue->conn_count, 1);
     for (enum search_lane i = SEARCH_LANE_CALL; i <= taker; i++) {
         struct search_queue_lane *lane = &queue->lanes[i];
-        lane->supplied_ns = max_u64(lane->supplied_ns, now_ns) + share_ns;
-        lane->supplied_ns = min_u64(lane->supplied_ns, now_ns + 4 * call_ns);
+        uint64_t least_ns = i == SEARCH_LANE_WAIT ? HANDSHAKE_NS : 0;
+        lane->supplied_ns = max_u64(lane->supplied_ns, now_ns) + max_u64(share_ns, least_ns);
+        lane->supplied_ns = min_u64(lane->supplied_ns, now_ns + 4 * max_u64(call_ns, least_ns));
         lane->given_count++;
     }
 }

@@ -262,6 +262,27 @@ UNIT_WITH(test_dials__a_connection_with_an_overdue_probe_is_not_reused, set_up, 
     assert_int_equal(with_probe, STATUS_DEADLINE);
 }
 
+UNIT_WITH(test_dials__a_granted_wait_leaves_its_connection_for_the_release, set_up, tear_down)
+{
+    struct remote *remote = bed.client->remote;
+    struct search_turn wait = {.rank.lane = SEARCH_LANE_WAIT, .takes_idle = true};
+    remote_lock(remote);
+    remote->queue.lanes[SEARCH_LANE_WAIT].paused_ns = UINT64_MAX;
+    search_queue_join(&remote->queue, &wait, tenure_now_ns());
+    struct remote_link link = {.conn = &(struct remote_conn){.process = remote->process},
+                               .epoch = remote->epoch,
+                               .rank.lane = SEARCH_LANE_WAIT};
+    remote_unlock();
+    remote->links = (struct remote_link *[]){&link};
+    bool gives_last = remote_give(remote, 0, true);
+    link.rank.lane = SEARCH_LANE_CALL;
+    bool gives_after_release = remote_give(remote, 0, true);
+    remote->links = NULL;
+    search_queue_leave(&remote->queue, &wait, tenure_now_ns());
+    assert_false(gives_last);
+    assert_true(gives_after_release);
+}
+
 /* The sanitizers do not follow a cancellation, nor a fork beside threads. */
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
 

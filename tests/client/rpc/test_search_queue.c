@@ -227,6 +227,29 @@ UNIT_WITH(test_search_queue__slow_commits_get_more_connections_and_a_busy_node_n
     assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 0);
 }
 
+/* Passes a connection to a crowd of waits after each pause, and counts their new searches. */
+static unsigned count_searches_beside_handovers(uint64_t pause_ms)
+{
+    search_queue_init(&queue);
+    find(NEAR_NS, 32);
+    join_crowd(SEARCH_LANE_WAIT);
+    assert_true(search_queue_give(&queue, 0, NS_PER_MS, now_ns));
+    for (unsigned i = 0; i < 8; i++) {
+        search_queue_leave(&queue, &crowd[i], now_ns);
+    }
+    for (int conn = 1; conn < 100; conn++) {
+        pass_ms(pause_ms);
+        assert_true(search_queue_give(&queue, conn, NS_PER_MS, now_ns));
+    }
+    return count_in(SEARCH_TURN_SEARCHING);
+}
+
+UNIT_WITH(test_search_queue__waits_dial_only_if_their_queue_drains_slowly, set_up, NULL)
+{
+    assert_int_equal(count_searches_beside_handovers(5), 0);
+    assert_int_equal(count_searches_beside_handovers(20), 8);
+}
+
 UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_up, NULL)
 {
     give_to_crowd(127);
