@@ -50,7 +50,7 @@ async function proxy(intercept) {
       async (reply) => url.startsWith("/v1/observe") ? reply.pipe(response) :
         resolve([reply.statusCode, await text(reply)]))
       .on("socket", (socket) => url.startsWith("/v1/observe") && socket.unref()).end(body));
-    const [status, said] = await intercept(url, forward, response) ?? await forward();
+    const [status, said] = await intercept(url, forward, response, body) ?? await forward();
     response.writeHead(status).end(said);
   }).on("connection", (socket) => socket.unref());
   server.keepAliveTimeout = 0;
@@ -71,6 +71,14 @@ async function post(verb, params) {
 
 function take(key) {
   return post("take", { key, owner: "other", ttl_ms: 600000 });
+}
+
+// Returns the owners in a key's queue, once it has that length.
+async function untilQueued(key, count) {
+  for (;; await sleep(50)) {
+    const { waiters = [] } = await post("describe", { key });
+    if (waiters.length === count) return waiters.map(({ owner }) => owner);
+  }
 }
 
 await {
@@ -202,20 +210,53 @@ await {
       sockets.add(socket);
       return isDown ? new Promise(() => socket.destroy()) : null;
     }) });
-    const queue = async () => (await post("describe", { key: "hot" })).waiters ?? [];
     await take("hot");
     const crowd = times(100, () => tenure.hold("hot", async () =>
       served.push((await post("owner", { key: "hot" })).leases[0].owner)));
-    let before;
-    while ((before = await queue()).length < 100) await sleep(50);
+    const before = await untilQueued("hot", 100);
     isDown = true;
     for (const socket of sockets) socket.destroy();
     await sleep(4500);
-    while ((await queue()).length) await sleep(50);
+    await untilQueued("hot", 0);
     await post("release", { key: "hot", owner: "other" });
     isDown = false;
     await crowd;
-    assert.deepEqual(served, before.map(({ owner }) => owner));
+    assert.deepEqual(served, before);
+  },
+
+  // A poll reaches the node after its hold has ended, as when TCP sends it again after an outage.
+  async late_ticket() {
+    let deliver, delivered;
+    const tenure = connect({ urls: await proxy((path, forward) => {
+      if (path !== "/v1/acquire" || deliver) return null;
+      return (delivered = new Promise((resolve) => (deliver = resolve)).then(forward));
+    }) });
+    await tenure.hold("job", () => {});
+    await take("job");
+    deliver();
+    const [status, refusal] = await delivered;
+    assert.equal(status, 409);
+    await untilQueued("job", 0);
+    const { clock_ms } = await post("describe", { key: "job" });
+    assert.ok(clock_ms < JSON.parse(refusal).clock_ms + 10000, "the ticket has only expired");
+  },
+
+  // The four waiters behind the front draw new tickets, and the client cannot tell.
+  async lost_tickets() {
+    const polling = new Set();
+    const tenure = connect({ urls: await proxy((path, _, __, body) => {
+      if (path !== "/v1/acquire") return;
+      const { owner, wait_ms } = JSON.parse(body);
+      polling[wait_ms > 1 ? "delete" : "add"](owner);
+    }) });
+    await take("hot");
+    const crowd = times(40, () => tenure.hold("hot", () => {}));
+    const owners = await untilQueued("hot", 40);
+    for (const owner of owners.slice(4, 8)) await post("withdraw", { key: "hot", owner });
+    await untilQueued("hot", 40);
+    await post("release", { key: "hot", owner: "other" });
+    await crowd;
+    assert.ok(polling.size <= 8, `${polling.size} waiters found their turn only by a poll`);
   },
 
   // Meanwhile other holds begin, and are given up while their requests are under way.

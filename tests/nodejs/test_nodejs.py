@@ -70,7 +70,8 @@ def case_nodejs_failures(name):
     "taken_late", "repeated_release", "key_types", "token_file", "default_root", "memory",
     "stale_observer", "crowd", "abort_in_outage", "bad_handlers", "rare_yields", "fake_timers",
     "only_v1", "handle", "own_ttl", "semaphore", "released_by_operator", "error_details",
-    "partial_token", "partial_root", "signal_listeners", "crowd_cost", "expired_tickets"])
+    "partial_token", "partial_root", "signal_listeners", "crowd_cost", "expired_tickets",
+    "late_ticket", "lost_tickets"])
 def case_nodejs_programs(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()

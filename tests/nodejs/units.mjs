@@ -70,7 +70,7 @@ function lineOf(t, count, { waitSlots = 64, permits } = {}) {
   };
   const leave = (number) => {
     asks.delete(number);
-    waiters[number].leave();
+    waiters[number].leave(true);
   };
   // Puts the calls that are under way back, as `Calls` does with obsolete ones.
   const dropObsolete = () => [...asks.keys()].filter((number) => waiters[number].isOutOfTurn())
@@ -104,7 +104,7 @@ test("waitAtMost ends with its task or its time", async () => {
 
 test("a line is in the order of the log, and lapsed and unsure members hold up no others", () => {
   const lines = new Lines(), ranks = [];
-  const members = [[10, 1], [9, 5], [10, 0], [8, 0, { isUnsure: true }], [7, 0, { lapsesAt: -1 }],
+  const members = [[10, 1], [9, 5], [10, 0], [8, 0, { mayBeLater: true }], [7, 0, { lapsesAt: -1 }],
     [11, 0, { lapsesAt: -1 }]].map(([index, place, rest], number) =>
     ({ index, place, lapsesAt: Infinity, setRank: (rank) => (ranks[number] = rank), ...rest }));
   for (const member of members) lines.join("a", member);
@@ -194,6 +194,23 @@ test("a waiter whose wait has failed stays at a node, and another joins it", asy
   line.sessions[0].unanswered++;
   line.refuse(0);
   assert.equal(Object.keys(await line.due()).join(), "0,1,2,3,4");
+});
+
+test("a waiter whose poll has failed keeps its turn, but holds up no other", async (t) => {
+  const line = lineOf(t, 10);
+  await line.due();
+  line.sessions[4].unanswered++;
+  line.refuse(4);
+  assert.equal(Object.keys(await line.due()).join(), "0,1,2,3");
+  line.leave(0);
+  assert.equal(Object.keys(await line.due()).join(), "1,2,3,4,5");
+});
+
+test("waiters that a grant has passed over hold up no other", async (t) => {
+  const line = lineOf(t, 10);
+  await line.due();
+  line.leave(2);
+  assert.equal(Object.keys(await line.due()).join(), "0,1,3,4,5,6");
 });
 
 test("the pool finds the ready node, and reuses only open connections", async () => {

@@ -82,7 +82,7 @@ export class Calls {
       const isCrowded = error instanceof Unavailable && this.#decidedAt > until;
       throw isCrowded && reply ? busyError(session, reply.outcomes[0]) : error;
     } finally {
-      waiter?.leave();
+      waiter?.leave(reply?.status === 200);
       limit.clear();
     }
   }
@@ -120,10 +120,13 @@ export class Calls {
   async leave(session, ttlMs) {
     const { token, hasTicket, unanswered } = session;
     if (!token && !hasTicket && !unanswered) return true;
-    // The cluster forgets a released lease, so it grants an acquire that arrives after that.
+    // The cluster forgets a released lease, so an acquire that arrives after that gets a lease or a
+    // ticket. Either would hold up the queue for its TTL.
     session.onLateReply = ({ outcomes: [late], index }) => {
-      if (late?.outcome !== "GRANTED" || late.token === token) return;
-      this.leave(Object.assign(new Session(session.names), { token: late.token, index }), ttlMs);
+      const giveUp = (/** @type {Partial<Session>} */ left) =>
+        this.leave(Object.assign(new Session(session.names), { index }, left), ttlMs);
+      if (late?.outcome === "GRANTED" && late.token !== token) giveUp({ token: late.token });
+      if (["HELD", "FULL"].includes(late?.outcome)) giveUp({ hasTicket: true });
     };
     const { signal, run, clear } =
       this.#limit(session, this.#slots.release, Math.min(ttlMs, ANSWER_MS));

@@ -6,7 +6,8 @@ import { performance } from "node:perf_hooks";
  * @property {number} index With `place`, the position of the refusal that drew its ticket.
  * @property {number} place
  * @property {number} lapsesAt When its ticket may expire.
- * @property {boolean} isUnsure Its ticket may have been drawn at another position.
+ * @property {boolean} mayBeEarlier An unanswered request may have drawn its ticket before that.
+ * @property {boolean} mayBeLater Its ticket may have been withdrawn and drawn again since.
  * @property {(rank: number, isLapsed: boolean) => void} setRank
  */
 
@@ -29,14 +30,25 @@ export class Lines {
 
   /** @param {string} name @param {Member} member */
   leave(name, member) {
-    const line = this.#lines.get(name)?.filter((each) => each !== member);
-    if (line?.length) this.#lines.set(name, line);
-    else this.#lines.delete(name);
+    const line = this.#lines.get(name) ?? [], at = line.indexOf(member);
+    if (at >= 0) line.splice(at, 1);
+    if (!line.length) this.#lines.delete(name);
   }
 
   /**
-   * Tells each member how many are ahead of it. The lapsed ones count among themselves, since they
-   * draw new tickets behind the others. An unsure one may be the first, and is ahead of nobody.
+   * Those that a grant has passed over are not where they seem. They would otherwise stay at the
+   * front, and each waiter behind them would find its turn only at its next poll.
+   * @param {string} name @param {Member} granted
+   */
+  noteGrant(name, granted) {
+    if (granted.mayBeEarlier) return;
+    const line = this.#lines.get(name) ?? [];
+    for (const member of line.slice(0, line.indexOf(granted))) member.mayBeLater = true;
+  }
+
+  /**
+   * Tells each member how many are surely ahead of it. The lapsed ones count among themselves,
+   * since they draw new tickets behind the others.
    * @param {string} name
    */
   rank(name) {
@@ -46,8 +58,12 @@ export class Lines {
     const abreast = now - this.keptAt < 1000 ? POLLS_MAX : 1;
     let liveCount = 0, lapsedCount = 0;
     for (const member of this.#lines.get(name) ?? []) {
-      if (now > member.lapsesAt) member.setRank(Math.floor(lapsedCount++ / abreast), true);
-      else member.setRank(member.isUnsure ? 0 : liveCount++, false);
+      if (now > member.lapsesAt) {
+        member.setRank(Math.floor(lapsedCount++ / abreast), true);
+      } else {
+        member.setRank(member.mayBeEarlier ? 0 : liveCount, false);
+        if (!member.mayBeLater) liveCount++;
+      }
     }
   }
 }

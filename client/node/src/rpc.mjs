@@ -102,9 +102,9 @@ export class Rpc {
    */
   async #post(session, connection, verb, secret, params) {
     const timeout_ms = (params.wait_ms ?? 0) + ATTEMPT_MS;
-    // A node drops a wait whose client has hung up, but not a single try. That stays open, so that
-    // the client hears of a late grant and can release it.
-    const isTry = verb === "acquire" && !params.wait_ms;
+    // A node drops a wait whose client has hung up, but may have answered a try or a poll by then.
+    // Those stay open, so that the client hears of a late grant or ticket and can give it up.
+    const isTry = verb === "acquire" && (params.wait_ms ?? 0) <= 1;
     const limit = setTimeout(() => {
       this.#pool.detach(connection);
       connection.closeAfter(isTry ? LATE_MS : 0);

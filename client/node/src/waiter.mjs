@@ -29,7 +29,7 @@ export class Waiter {
   /** @type {ReturnType<Slots["request"]> | undefined} */
   #poll;
   #line = "";
-  #rank = 0;
+  #rank = 0; // at most #front, so that a long line moves up cheaply
   #isLapsed = false;
   #movedAt = -Infinity; // when a waiter ahead last left
   #askedMs = 1; // the wait_ms of the last call
@@ -37,7 +37,8 @@ export class Waiter {
   index = 0;
   place = 0;
   lapsesAt = Infinity;
-  isUnsure = false;
+  mayBeEarlier = false;
+  mayBeLater = false;
 
   /**
    * The caller must `leave`.
@@ -68,19 +69,17 @@ export class Waiter {
     const line = JSON.stringify([refusal.outcomes[0]?.blocked?.key ?? label, this.#permits]);
     // A restore drops all tickets, and may set the index back.
     const isNew = clockMs - last.clockMs > this.#ticketMs || index < this.index;
-    // An unanswered attempt may have drawn the ticket, or kept the old one alive. So may an earlier
-    // attempt of a wait. A node also withdraws the ticket when the connection of a wait fails.
-    const hasMissed = unanswered > last.unanswered, hasWaited = this.#askedMs > 1;
-    const isUnsure = isNew ? hasMissed || hasWaited : this.isUnsure || (hasMissed && hasWaited);
-    const isMoved = isNew || line !== this.#line;
-    const isChanged = isMoved || isUnsure !== this.isUnsure || this.#isLapsed;
+    const isMoved = isNew || line !== this.#line, hasMissed = unanswered > last.unanswered;
     this.#refusal = { sent: refusal.sent, at: now, clockMs, unanswered, jitter: jitter(1) };
     this.lapsesAt = now - this.#askedMs + (refusal.waited_ms ?? 0) + this.#ticketMs;
-    this.isUnsure = isUnsure;
+    // An unanswered attempt may have drawn the ticket, or kept the old one alive. So may an earlier
+    // attempt of a wait. A node also withdraws the ticket when the connection of a call fails.
+    if (isNew) this.mayBeEarlier = hasMissed || this.#askedMs > 1;
+    this.mayBeLater = !isNew && (this.mayBeLater || hasMissed);
     if (this.#isLapsed) this.#lines.keptAt = isNew ? -Infinity : now;
     if (isNew) Object.assign(this, { index, place: Number(refusal.place) });
     if (isMoved) this.#moveTo(line);
-    if (isChanged) this.#lines.rank(line);
+    if (isMoved || hasMissed || this.#isLapsed) this.#lines.rank(line);
     this.#poll = void this.#poll?.release();
   }
 
@@ -118,9 +117,9 @@ export class Waiter {
     return this.#isLapsed && !isOver && (this.#askedMs > 1 || this.#rank >= this.#width);
   };
 
-  /** @param {number} rank @param {boolean} isLapsed */
-  setRank(rank, isLapsed) {
-    const isSameGroup = isLapsed === this.#isLapsed;
+  /** @param {number} aheadCount @param {boolean} isLapsed */
+  setRank(aheadCount, isLapsed) {
+    const rank = Math.min(aheadCount, this.#front), isSameGroup = isLapsed === this.#isLapsed;
     if (isSameGroup && rank === this.#rank) return;
     if (isSameGroup && rank < this.#rank) this.#movedAt = performance.now();
     // The poll of a lapsed waiter queues again, before those that only keep a ticket alive.
@@ -131,8 +130,12 @@ export class Waiter {
     this.#updateWaitSlot();
   }
 
-  // The line moves up first, so that its next waiter can get this one's slot.
-  leave() {
+  /**
+   * The line moves up first, so that its next waiter can get this one's slot.
+   * @param {boolean} isGranted
+   */
+  leave(isGranted) {
+    if (isGranted) this.#lines.noteGrant(this.#line, this);
     this.#lines.leave(this.#line, this);
     this.#lines.rank(this.#line);
     this.#wait?.release();
