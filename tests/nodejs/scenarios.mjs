@@ -259,6 +259,27 @@ await {
     assert.ok(polling.size <= 8, `${polling.size} waiters found their turn only by a poll`);
   },
 
+  // The replies to polls are held up, as on a slow link. Eight at a time would keep few tickets.
+  async slow_polls() {
+    const polling = new Set();
+    let resume;
+    const resumed = new Promise((resolve) => (resume = resolve));
+    const tenure = connect({ urls: await proxy(async (path, forward, _, body) => {
+      if (path !== "/v1/acquire") return null;
+      const { owner, index } = JSON.parse(body), reply = await forward();
+      if (index === "0") return reply;
+      if (polling.add(owner).size === 24) resume();
+      return resumed.then(() => reply);
+    }) });
+    await take("hot");
+    const crowd = times(24, () => tenure.hold("hot", () => {}));
+    const before = await untilQueued("hot", 24);
+    await Promise.race([resumed, sleep(9000, null, { ref: false })]);
+    assert.equal(polling.size, before.length);
+    await post("release", { key: "hot", owner: "other" });
+    await crowd;
+  },
+
   // Meanwhile other holds begin, and are given up while their requests are under way.
   async slow() {
     const tenure = connect();

@@ -71,7 +71,7 @@ def case_nodejs_failures(name):
     "stale_observer", "crowd", "abort_in_outage", "bad_handlers", "rare_yields", "fake_timers",
     "only_v1", "handle", "own_ttl", "semaphore", "released_by_operator", "error_details",
     "partial_token", "partial_root", "signal_listeners", "crowd_cost", "expired_tickets",
-    "late_ticket", "lost_tickets"])
+    "late_ticket", "lost_tickets", "slow_polls"])
 def case_nodejs_programs(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()

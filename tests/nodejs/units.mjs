@@ -53,7 +53,8 @@ async function until(isMet) {
 // the wait_ms of each one whose call is due, by its number. `refuse` answers that call.
 function lineOf(t, count, { waitSlots = 64, permits } = {}) {
   const clock = stopClock(t), lines = new Lines(), quit = new AbortController();
-  const slots = { wait: new Slots(waitSlots), poll: new Slots(8) }, asks = new Map();
+  const slots = { wait: new Slots(waitSlots), poll: new Slots(8), keep: new Slots(24) };
+  const asks = new Map();
   const sessions = Array.from({ length: count }, () => new Session({ key: "hot" }));
   const waiters = sessions.map((session) =>
     new Waiter(lines, slots, session, { permits, ttlMs: 10000, until: Infinity }));

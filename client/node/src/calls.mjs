@@ -21,7 +21,7 @@ export class Calls {
   #decidedAt = -Infinity; // when a node last granted or refused a key
   // A call occupies a connection. Each kind has slots of its own, so none queues behind another.
   #slots = { read: new Slots(16), release: new Slots(16), acquire: new Slots(32),
-    wait: new Slots(WAITS_MAX), poll: new Slots(POLLS_MAX) };
+    wait: new Slots(WAITS_MAX), poll: new Slots(POLLS_MAX), keep: new Slots(24) };
   #lines = new Lines();
 
   /** @param {Rpc} rpc @param {Pool} pool @param {OnError} onError */

@@ -42,7 +42,8 @@ export class Waiter {
 
   /**
    * The caller must `leave`.
-   * @param {Lines} lines @param {{ wait: Slots, poll: Slots }} slots @param {Session} session
+   * @param {Lines} lines @param {Record<"wait" | "poll" | "keep", Slots>} slots
+   * @param {Session} session
    * @param {Pick<HoldOptions, "permits"> & { ttlMs: number, until: number }} request
    */
   constructor(lines, slots, session, { permits, ttlMs, until }) {
@@ -101,9 +102,8 @@ export class Waiter {
         return (this.#askedMs = Math.ceil(Math.max(1, Math.min(this.#roundMs(), restMs))));
       }
       const pauseMs = Math.min(this.#pollAt() - now, restMs);
-      const since = this.#isLapsed ? -Infinity : now;
       if (pauseMs > 0) this.#poll = void this.#poll?.release();
-      else this.#poll ??= this.#slots.poll.request(this.#alarm.ring, since);
+      else this.#poll ??= this.#requestPoll();
       if (this.#poll?.isGranted) return (this.#askedMs = 1);
       if (restMs <= 0 && mayGiveUp()) return 0;
       await this.#alarm.sleep(signal, [pauseMs, restMs].find((ms) => ms > 0));
@@ -122,7 +122,7 @@ export class Waiter {
     const rank = Math.min(aheadCount, this.#front), isSameGroup = isLapsed === this.#isLapsed;
     if (isSameGroup && rank === this.#rank) return;
     if (isSameGroup && rank < this.#rank) this.#movedAt = performance.now();
-    // The poll of a lapsed waiter queues again, before those that only keep a ticket alive.
+    // The poll of a lapsed waiter queues again, before all others.
     if (!isSameGroup && !this.#poll?.isGranted) this.#poll = void this.#poll?.release();
     if (!isSameGroup || rank < this.#front) this.#alarm.ring();
     this.#rank = rank;
@@ -147,6 +147,14 @@ export class Waiter {
     const { wait } = this.#slots;
     if (this.#rank >= this.#front) this.#wait = void this.#wait?.release();
     else if (!this.#isLapsed) this.#wait ??= wait.request(this.#alarm.ring, this.#since);
+  }
+
+  // Those behind the front only keep their tickets alive. They are many, so on a slow link they
+  // need more slots than those that look for their turn.
+  #requestPoll() {
+    const { poll, keep } = this.#slots, { ring } = this.#alarm;
+    if (this.#isLapsed) return poll.request(ring, -Infinity);
+    return (this.#rank < this.#front ? poll : keep).request(ring);
   }
 
   /** @param {string} line */
