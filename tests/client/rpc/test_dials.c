@@ -267,6 +267,7 @@ UNIT_WITH(test_dials__a_granted_wait_leaves_its_connection_for_the_release, set_
     struct remote *remote = bed.client->remote;
     struct search_turn wait = {.rank.lane = SEARCH_LANE_WAIT, .takes_idle = true};
     remote_lock(remote);
+    remote->epoch++; /* as after its first connection */
     remote->queue.lanes[SEARCH_LANE_WAIT].paused_ns = UINT64_MAX;
     search_queue_join(&remote->queue, &wait, tenure_now_ns());
     struct remote_link link = {.conn = &(struct remote_conn){.process = remote->process},

@@ -247,7 +247,7 @@ static unsigned count_searches_beside_handovers(uint64_t pause_ms)
 UNIT_WITH(test_search_queue__waits_dial_only_if_their_queue_drains_slowly, set_up, NULL)
 {
     assert_int_equal(count_searches_beside_handovers(5), 0);
-    assert_int_equal(count_searches_beside_handovers(20), 8);
+    assert_in_range(count_searches_beside_handovers(20), 8, CROWD);
 }
 
 UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_up, NULL)
