@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from tenure import DeniedError, InvalidError, UnavailableError, aio, now_ns
+from tenure import DeniedError, InvalidError, UnavailableError, UnknownError, aio, now_ns
 from tenure._internal.rpc import slots
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.driver import Driver
@@ -228,6 +228,69 @@ async def test_waiters_keep_their_places_through_a_failover_to_a_distant_node(wo
 def unshared(monkeypatch):
     """Each call needs a slot and a connection, as in threads."""
     monkeypatch.setattr(Driver, "_should_share", lambda _: False)
+
+
+@pytest.mark.parametrize("fault, limit_ms, limit, is_shared", [
+    ("refusing", 1000, "deadline", False),
+    ("refusing", 450, "deadline", True),
+    ("silent", 1000, "cancel", False),
+    ("cold", 450, "deadline", False),
+])
+async def test_hurried_callers_connect_soon(world, network, request, fault, limit_ms, limit,
+                                            is_shared):
+    async def call(number):
+        await asyncio.sleep(number * (limit_ms + 100) / 100_000)
+        while not served:
+            try:
+                if limit == "deadline":
+                    await network.client.owner("a", deadline_ms=limit_ms)
+                else:
+                    await asyncio.wait_for(network.client.owner("a"), limit_ms / 1000)
+                served.append(world.ms)
+            except (UnavailableError, UnknownError, asyncio.TimeoutError):
+                await asyncio.sleep(0.1)
+
+    if not is_shared:
+        request.getfixturevalue("unshared")
+    if fault != "cold":
+        await warm_up(network)
+    network.state = "refusing" if fault == "refusing" else "silent"
+    served, network.login_ms = [], 400
+    calls = [asyncio.create_task(call(number)) for number in range(100)]
+    await world.at(2500)
+    network.state = "up"
+    await world.at(3600)
+    assert served and network.busiest_second() <= 60
+    await asyncio.gather(*calls)
+    assert network.open == 0
+
+
+async def test_a_handshake_outlives_the_deadline_of_its_caller(world, network):
+    network.login_ms = 300
+    hurried, [patient] = network.crowd(4, deadline_ms=200), network.crowd(1, deadline_ms=400)
+    await patient
+    assert world.ms <= 320 and len(network.begun) == 1 and network.open == 0
+    await asyncio.gather(*hurried, return_exceptions=True)
+
+
+async def test_a_handshake_that_an_exception_has_ended_fails_no_other_caller(world, network):
+    def interrupted(*arguments):
+        del network.attempt
+        connection, _ = yield from network.attempt(*arguments)
+        connection.close()
+        raise LookupError  # as a signal handler may
+
+    network.attempt = interrupted
+    first, *others = network.crowd(6)
+    await asyncio.gather(*others)
+    assert isinstance(first.exception(), LookupError)
+
+
+async def test_a_caller_whose_turn_comes_too_late_does_not_blame_the_url(world, network):
+    network.login_ms, world.node.fault = 400, lambda _: 1000
+    calls = network.crowd(4) + network.crowd(50, deadline_ms=450)
+    for error in (await asyncio.gather(*calls, return_exceptions=True))[4:]:
+        assert isinstance(error, UnavailableError) and "check the URL" not in str(error)
 
 
 async def test_a_lock_is_renewed_before_a_crowd_of_locks_is_released(world, network, unshared):

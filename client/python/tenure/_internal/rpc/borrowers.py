@@ -3,6 +3,7 @@
 A handshake costs both sides as much as dozens of calls. So only a few of these callers dial at a
 time, and the others get the connections that come back meanwhile. Callers are served by rank, and
 then in order. Each rank may have one dial of its own, so a renewal never waits for a crowd's.
+A caller that leaves passes its handshakes on to the others of its rank.
 
 There is no lock, as in ``slots``. A dial that takes no more steps stops counting, and each queued
 caller looks for room once a second. So an interrupt at any point cannot block the queue.
@@ -15,6 +16,7 @@ from typing import Awaitable, Callable
 
 from tenure._internal.rpc.call import not_connected, not_submitted
 from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.handshakes import Handshakes
 from tenure._internal.rpc.pace import Pace
 from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Latch
@@ -49,6 +51,7 @@ class Borrower:
         self.look = look
         self.handed: dict[None, Connection] = {}  # Of two threads that ``pop`` it, one gets it.
         self.stepped_ns = 0  # when its dial has last taken a step
+        self.has_waited = False
         self.has_left = False
 
     def step(self) -> None:
@@ -64,6 +67,7 @@ class Borrowers:
         self._pace = pace
         self._queues: dict[Rank, dict[Borrower, bool]] = {rank: {} for rank in Rank}
         self._dialing: dict[Borrower, bool] = {}
+        self.handshakes = {rank: Handshakes() for rank in Rank}
         self._made: list[Connection] = []
         self._next_dial_ns = 0  # of a call that does not wait, once those have plenty
 
@@ -76,6 +80,7 @@ class Borrowers:
         queue[borrower] = True
         self._admit()
         while borrower in queue:
+            borrower.has_waited = True
             if now_ns() >= (deadline_ns := borrower.look()):
                 return self._pace.error() if self._is_stuck() else not_submitted()
             if not await borrower.woken.wait(min(deadline_ns, now_ns() + _LOOK_NS)):
@@ -100,6 +105,8 @@ class Borrowers:
         self._dialing.pop(borrower, None)
         if borrower.woken.is_ours:
             self._admit()
+        heirs = sum(one.rank is borrower.rank for one in self._dialing.copy())
+        self.handshakes[borrower.rank].shrink(heirs + bool(self._queues[borrower.rank]))
         return borrower.handed.pop(None, None)
 
     def hand_over(self, connection: Connection) -> bool:

@@ -12,7 +12,7 @@ import socket
 from dataclasses import dataclass
 from typing import Callable, Generator
 
-from tenure._internal.rpc.call import jitter, not_submitted, retryable
+from tenure._internal.rpc.call import jitter, not_connected, not_submitted, retryable
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
 from tenure._internal.rpc.process import NS_PER_MS, fork_guard, now_ns
@@ -48,9 +48,13 @@ class _Pending:
     address: Address
     begun_ns: int
     is_crowded: bool
+    moved_ns: int  # when it last advanced
     awaited: tuple[socket.socket, bool] | None = None
     looked_ns: int = 0  # when it last advanced, or was found waiting
     waited_ns: int = 0  # for the node, at least. A delay of this process does not count.
+
+
+Attempts = dict[Attempt, _Pending]
 
 
 class Dial:
@@ -64,12 +68,15 @@ class Dial:
         may_begin: Callable[[bool], bool] = lambda _: True,
     ) -> None:
         self.begun: list[Address] = []
+        self.has_inherited = False
+        self.is_late = False
+        """Its caller has spent time waiting for its turn, so its deadline says little of a node."""
         self._nodes = nodes
         self._begin = begin
         self._may_begin = may_begin
         self._backoff_ns = 0  # It grows with each attempt once three addresses are silent.
         self._moved_ns = 0  # when an attempt last began, advanced or ended
-        self._pending: dict[Attempt, _Pending] = {}
+        self._pending: Attempts = {}
         self._leaderless: dict[Attempt, Login] = {}  # ``leastconn`` counts them while they are open
         self._failures: list[tuple[object, TenureError]] = []
 
@@ -135,6 +142,23 @@ class Dial:
         """True if one of its attempts is under way."""
         return bool(self._pending)
 
+    def inherit(self, attempts: Attempts) -> None:
+        """Goes on with another dial's attempts. Its own next one is due when those are slow."""
+        for attempt, pending in attempts.items():
+            if now_ns() < pending.moved_ns + SILENCE_NS:
+                if pending.looked_ns:  # The time for which it lay unattended shows no distance.
+                    pending.begun_ns += now_ns() - pending.looked_ns
+                    pending.looked_ns = now_ns()
+                self._pending[attempt], self.has_inherited = pending, True
+                self._moved_ns = max(self._moved_ns, pending.moved_ns)
+            else:
+                attempt.close()
+
+    def bequeath(self) -> Attempts:
+        """Gives up the attempts that are under way, without closing them."""
+        attempts, self._pending = self._pending, {}
+        return attempts
+
     def has_balancer(self) -> bool:
         """True if the search has dialled one of few addresses more than once."""
         return len(set(self.begun)) <= min(_BALANCERS_MAX, len(self.begun) - 1)
@@ -184,7 +208,7 @@ class Dial:
             self._nodes.pass_over(slow)
         attempt = self._begin(address)
         self._nodes.attempts.add(attempt)
-        self._pending[attempt] = _Pending(address, now_ns(), self._is_crowded())
+        self._pending[attempt] = _Pending(address, now_ns(), self._is_crowded(), now_ns())
         self.begun.append(address)
         if len({one.address for one in self._pending.values()}) > _BALANCERS_MAX:
             doublings = len(self._pending) - _BALANCERS_MAX
@@ -199,14 +223,14 @@ class Dial:
                 pending.waited_ns += at_ns - pending.looked_ns
                 pending.looked_ns = at_ns
                 continue
-            self._moved_ns = now_ns()
+            self._moved_ns = pending.moved_ns = now_ns()
             try:
                 with fork_guard():
                     pending.awaited = next(attempt)
                 pending.looked_ns = now_ns()
                 continue
             except StopIteration as end:
-                made: Login | TenureError = end.value
+                made: Login | TenureError = end.value or not_connected()  # It was interrupted.
             del self._pending[attempt]
             if isinstance(made, DeniedError) and not isinstance(made, UntrustedError):
                 return made  # Every other node would deny the token too, and count a wrong secret.
@@ -230,7 +254,11 @@ class Dial:
         return len(self._nodes.attempts) > _UNCROWDED_MAX
 
     def _summary(self) -> TenureError:
-        """One error that names each host's. A call retries it if that can help with any host."""
+        """One error that names each host's. A call retries it if that can help with any host.
+        A late caller blames no host whose attempts have had too little time."""
+        young = [now_ns() < one.moved_ns + _STAGGER_NS for one in self._pending.values()]
+        if self.is_late and young and all(young) and not self._failures:
+            return not_submitted()
         lost = [(host, host.failure) for host in self._nodes.hosts if not host.addresses]
         for address in (one.address for one in self._pending.values()):
             self._nodes.pass_over(address)  # So calls with short deadlines get past a silent node.

@@ -58,10 +58,13 @@ class Pace:
 
     def error(self) -> TenureError:
         """The error of a caller whose deadline has passed while others dialled."""
-        if self._error is not None:
-            return self._error
-        hosts = "; ".join(f"{host}: no answer" for host in self.nodes.hosts)
-        return UnavailableError(f"cannot connect to any node ({hosts})", status="NOT_CONNECTED")
+        text = "the call ran out of time while it waited for a connection, so nothing was done"
+        if (error := self._error) is not None:
+            text = f"{text}; an earlier dial of this client has failed: {error}"
+            return UnavailableError(text, status=error.status, detail=error.detail)
+        hosts = ", ".join(map(str, self.nodes.hosts))
+        text = f"{text}; the client's dials have no answer yet from {hosts}"
+        return UnavailableError(text, status="NOT_CONNECTED")
 
     def note_answer(self) -> None:
         """A dial has reached a node with a leader."""

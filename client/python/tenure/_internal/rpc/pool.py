@@ -22,6 +22,7 @@ from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.rpc.borrowers import Borrower, Borrowers, Rank
 from tenure._internal.rpc.call import retryable
 from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.handshakes import Handshakes
 from tenure._internal.rpc.login import TokenFile, log_in_locally
 from tenure._internal.rpc.process import fork_guard, process_stamp
 from tenure._internal.rpc.runtime import Runtime
@@ -113,10 +114,10 @@ class Pool:
             borrower.step()
             return bool((is_background and self._spare) or self._idle)
 
-        async def dial() -> Connection | TenureError:
+        async def dial(left: Handshakes | None = None) -> Connection | TenureError:
             if idle := self.take(stamp, False, is_background):
                 return idle
-            made = await remote.connect(self.runtime, look(), has_idle)
+            made = await remote.connect(self.runtime, look(), has_idle, left, borrower.has_waited)
             if isinstance(made, TenureError) and retryable(made):
                 return self.take(stamp, False, is_background) or made
             return made
@@ -126,7 +127,7 @@ class Pool:
         key = (stamp, self.runtime.scheduler())
         borrowers = self._borrowers.setdefault(key, Borrowers(remote.pace))
         try:
-            return await borrowers.serve(borrower, dial)
+            return await borrowers.serve(borrower, lambda: dial(borrowers.handshakes[rank]))
         finally:
             if (late := borrowers.leave(borrower)) is not None:
                 self.give(late)
