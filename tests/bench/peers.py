@@ -50,8 +50,9 @@ def server(name):
 
 @functools.cache
 def holders_program(programs):
-    """Builds holders/, which has etcd's client."""
-    return golang.program(programs, source=os.path.join(ROOT, "tests", "bench", "holders"))
+    """Builds holders/, which has etcd's client. The build's own `holders` is that of tests/holders."""
+    return golang.program(os.path.join(programs, "peers"),
+                          source=os.path.join(ROOT, "tests", "bench", "holders"))
 
 
 class Etcd:

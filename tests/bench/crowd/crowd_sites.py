@@ -75,14 +75,10 @@ class TenureSite(Bed):
         return self.cluster.leader().status()["commit_index"]
 
 
-def peer_programs():
-    return f"{os.environ['TENURE_BUILD']}/crowd"
-
-
 def prepare_peers(etcd, redis):
     """Builds and installs what the cells share, before several of them run at once."""
     peers.choose(etcd, redis)
-    peers.holders_program(peer_programs())
+    peers.holders_program(os.environ["TENURE_BUILD"])
     python_libraries()
 
 
@@ -101,7 +97,7 @@ class EtcdSite(PeerSite):
 
     def open(self, client):
         self.open_network()
-        self.etcd = peers.Etcd(self.folder, peer_programs(), network=self.network)
+        self.etcd = peers.Etcd(self.folder, os.environ["TENURE_BUILD"], network=self.network)
         self.callback(self.etcd.stop)
         self.urls = list(self.etcd.urls)  # of the members that are to answer
         self.await_service()
