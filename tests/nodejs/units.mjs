@@ -123,6 +123,14 @@ test("four waiters of a lock wait at a node, and the next follows when one leave
   assert.deepEqual(await line.due(), { 1: 2500, 2: 2500, 3: 2500, 4: 2500 });
 });
 
+test("a waiter that leaves a long line moves up only its front", async (t) => {
+  const line = lineOf(t, 100), { mock } = t.mock.method(Waiter.prototype, "setRank");
+  for (let number = 0; number < 96; number++) line.leave(number);
+  assert.ok(mock.callCount() <= 96 * 5, `${mock.callCount()} ranks`);
+  const due = await line.due();
+  assert.deepEqual([due[96], due[97], due[98], due[99]], [2500, 2500, 2500, 2500]);
+});
+
 test("a large semaphore uses all slots for waits", async (t) => {
   const line = lineOf(t, 100, { permits: [{ key: "hot", limit: 50 }] });
   assert.equal(Object.keys(await line.due()).length, 64);

@@ -50,14 +50,16 @@ export class Lines {
    * Tells each member how many are surely ahead of it. The lapsed ones count among themselves,
    * since they draw new tickets behind the others.
    * @param {string} name
+   * @param {number} aheadMax it skips the members that have more live ones ahead
    */
-  rank(name) {
+  rank(name, aheadMax = Infinity) {
     const now = performance.now();
     // The cluster's clock stands still while it is down. If tickets have survived that, the order
     // of their polls does not matter, and they must be renewed before they do expire.
     const abreast = now - this.keptAt < 1000 ? POLLS_MAX : 1;
     let liveCount = 0, lapsedCount = 0;
     for (const member of this.#lines.get(name) ?? []) {
+      if (liveCount > aheadMax) return;
       if (now > member.lapsesAt) {
         member.setRank(Math.floor(lapsedCount++ / abreast), true);
       } else {

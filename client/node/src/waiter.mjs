@@ -137,7 +137,8 @@ export class Waiter {
   leave(isGranted) {
     if (isGranted) this.#lines.noteGrant(this.#line, this);
     this.#lines.leave(this.#line, this);
-    this.#lines.rank(this.#line);
+    // The next lapsed waiter may be anywhere in the line. A live one makes room only at the front.
+    this.#lines.rank(this.#line, this.#isLapsed ? Infinity : this.#front);
     this.#wait?.release();
     this.#poll?.release();
   }
