@@ -11,6 +11,7 @@ from tenure._internal.rpc import slots
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.nodes import Node
+from tenure._internal.rpc.process import private_random
 from tenure._internal.rpc.remote import Remote
 from tenure._internal.rpc.sockets import open_socket
 from tenure._internal.rpc.tasks import TASKS
@@ -230,14 +231,14 @@ def unshared(monkeypatch):
     monkeypatch.setattr(Driver, "_should_share", lambda _: False)
 
 
-@pytest.mark.parametrize("fault, limit_ms, limit, is_shared", [
-    ("refusing", 1000, "deadline", False),
-    ("refusing", 450, "deadline", True),
-    ("silent", 1000, "cancel", False),
-    ("cold", 450, "deadline", False),
+@pytest.mark.parametrize("fault, limit_ms, limit, is_shared, seed", [
+    ("refusing", 1000, "deadline", False, 0),
+    *(("refusing", 450, "deadline", True, seed) for seed in (0, 9)),
+    ("silent", 1000, "cancel", False, 0),
+    ("cold", 450, "deadline", False, 0),
 ])
 async def test_hurried_callers_connect_soon(world, network, request, fault, limit_ms, limit,
-                                            is_shared):
+                                            is_shared, seed):
     async def call(number):
         await asyncio.sleep(number * (limit_ms + 100) / 100_000)
         while not served:
@@ -250,6 +251,7 @@ async def test_hurried_callers_connect_soon(world, network, request, fault, limi
             except (UnavailableError, UnknownError, asyncio.TimeoutError):
                 await asyncio.sleep(0.1)
 
+    private_random().seed(seed)  # Its pauses decide which caller dials for a shared connection.
     if not is_shared:
         request.getfixturevalue("unshared")
     if fault != "cold":

@@ -228,6 +228,11 @@ class Driver:
     def _should_share(self) -> bool:
         if self._slot or self._has_own_slot or not self._lane.in_use:
             return False
+        if self._pool.remote and len(self._lane.in_use) == 1:
+            # The call that dials for all may leave. Only another borrower can keep its handshake.
+            shared = self._pool.shared.get(self._lane)
+            if shared is not None and shared.connection is None and not shared.is_retired:
+                return False
         request = self._call.request
         is_short = request.method in _SHORT and len(request.items) <= _SHORT_KEYS_MAX
         return is_short and not request.wait_ms
