@@ -202,12 +202,13 @@ await {
     await Promise.all(crowds);
   },
 
-  // The proxy resets all connections until every ticket has expired.
+  // The proxy resets the waits and all later calls until every ticket has expired. It lets the
+  // other replies through, since a caller that has not heard of its ticket has no place to keep.
   async expired_tickets() {
     let isDown = false;
-    const sockets = new Set(), served = [];
-    const tenure = connect({ ttlMs: 4000, urls: await proxy((_, __, { socket }) => {
-      sockets.add(socket);
+    const waits = new Set(), served = [];
+    const tenure = connect({ ttlMs: 4000, urls: await proxy((_, __, { socket }, body) => {
+      waits[body && JSON.parse(body).wait_ms > 1 ? "add" : "delete"](socket);
       return isDown ? new Promise(() => socket.destroy()) : null;
     }) });
     await take("hot");
@@ -215,7 +216,7 @@ await {
       served.push((await post("owner", { key: "hot" })).leases[0].owner)));
     const before = await untilQueued("hot", 100);
     isDown = true;
-    for (const socket of sockets) socket.destroy();
+    for (const socket of waits) socket.destroy();
     await sleep(4500);
     await untilQueued("hot", 0);
     await post("release", { key: "hot", owner: "other" });

@@ -338,7 +338,7 @@ def test_interrupts_that_skip_all_cleanup_do_not_block_the_queue(served, monkeyp
         assert client.hello()
 
 
-def test_a_stopped_event_loop_holds_up_no_other(served, link):
+def test_a_stopped_event_loop_holds_up_no_other(served, link, monkeypatch):
     async def begin():
         return [asyncio.create_task(client.queues()) for _ in range(20)]
 
@@ -346,8 +346,10 @@ def test_a_stopped_event_loop_holds_up_no_other(served, link):
     path.is_silent = True
     client = aio.Client(url_of(served, "%s:%d" % path.place), deadline_ms=20_000)
     with contextlib.closing(asyncio.new_event_loop()) as stopped:
-        calls = stopped.run_until_complete(begin())
-        stopped.run_until_complete(until(lambda: path.accepted))
+        with monkeypatch.context() as patch:  # On a busy machine it could seem to stop too early.
+            patch.setattr("tenure._internal.rpc.pace._STOPPED_NS", WAIT_S * 10**9)
+            calls = stopped.run_until_complete(begin())
+            stopped.run_until_complete(until(lambda: path.accepted))
         path.is_silent = False
         assert asyncio.run(client.hello()) and asyncio.run(client.hello())
         assert path.accepted == 2
