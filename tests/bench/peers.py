@@ -50,7 +50,7 @@ def server(name):
 
 @functools.cache
 def holders_program(programs):
-    """Builds holders/, which has etcd's client. The build's own `holders` is that of tests/holders."""
+    """Builds holders/, which has etcd's client. In `programs`, tests/holders has that name."""
     return golang.program(os.path.join(programs, "peers"),
                           source=os.path.join(ROOT, "tests", "bench", "holders"))
 
