@@ -1,0 +1,99 @@
+"""`scripts/check --release` in a repository of its own, with steps that only leave a trace."""
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = [pytest.mark.pure, pytest.mark.quick]
+ROOT = pathlib.Path(__file__).parents[2]
+PROGRAM = """
+import sys
+from release_steps import Step, main
+sys.exit(main([
+    Step("one", "echo one >>build/ran"),
+    Step("group/two", "echo two >>build/ran; [ ! -e build/broken ]"),
+    Step("group/three", "echo three >>build/ran"),
+    Step("lacking", "echo lacking >>build/ran", [lambda: "needs a moon"]),
+    Step("declining", "echo 'skipped: no sun'; exit 77"),
+]))
+"""
+
+
+class Checkout:
+    def __init__(self, path):
+        self.path = path
+        (path / "scripts").mkdir()
+        (path / "build").mkdir()
+        (path / ".gitignore").write_text("build\n")
+        shutil.copy(ROOT / "scripts/release_steps.py", path / "scripts")
+        self.git("init")
+        self.commit()
+
+    def git(self, *arguments):
+        subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@example.org", "-c",
+                        "commit.gpgsign=false", *arguments], cwd=self.path, check=True)
+
+    def commit(self):
+        self.git("add", ".")
+        self.git("commit", "--allow-empty", "--no-verify", "--message", "next")
+
+    def run(self, *arguments):
+        """Returns the exit code, and the steps that have run."""
+        trace = self.path / "build/ran"
+        trace.write_text("")
+        done = subprocess.run([sys.executable, "-B", "-c", PROGRAM, *arguments], text=True,
+                              cwd=self.path / "scripts", capture_output=True, check=False)
+        self.lines = done.stdout.splitlines()
+        return done.returncode, trace.read_text().split()
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    return Checkout(tmp_path)
+
+
+def test_it_goes_on_where_it_stopped_for_the_same_commit(checkout):
+    (checkout.path / "build/broken").touch()
+    assert checkout.run("one", "group") == (1, ["one", "two", "three"])
+    assert checkout.lines[-1] == "2 passed, 1 failed, 0 skipped"
+    (checkout.path / "build/broken").unlink()
+    assert checkout.run("group") == (0, ["two"])
+    assert checkout.run("group/three") == (0, ["three"])
+    checkout.commit()
+    assert checkout.run("group") == (0, ["two", "three"])
+
+
+def test_a_step_that_cannot_run_is_named_and_fails_the_command(checkout):
+    assert checkout.run() == (1, ["one", "two", "three"])
+    assert checkout.lines[-3:] == ["lacking skipped: needs a moon", "declining skipped: no sun",
+                                   "3 passed, 0 failed, 2 skipped"]
+
+
+def test_a_pass_with_uncommitted_changes_does_not_count_for_the_commit(checkout):
+    (checkout.path / "change").touch()
+    assert checkout.run("group") == (0, ["two", "three"])
+    (checkout.path / "change").unlink()
+    assert checkout.run("group") == (0, ["two", "three"])
+
+
+def test_a_list_or_an_unknown_name_runs_nothing(checkout):
+    assert checkout.run("one", "gro") == (2, [])
+    checkout.run("one")
+    assert checkout.run("--list") == (0, [])
+    assert [line.split()[:2] for line in checkout.lines[:2]] == [["one", "passed"],
+                                                                 ["group/two", "not"]]
+
+
+def test_each_long_case_of_the_release_and_mode_of_the_simulator_is_a_step():
+    program = "import release_steps as it; print(*(step.command for step in it.all_steps()))"
+    commands = subprocess.check_output([sys.executable, "-B", "-c", program], text=True,
+                                       cwd=ROOT / "scripts")
+    cases = re.findall(r"long_only\n(?:@.*\n)*def case_(release_\w+)",
+                       "".join(path.read_text("utf-8") for path in ROOT.glob("tests/package/*.py")))
+    modes = re.findall(r"^#     ([a-z]+)  ", (ROOT / "tests/sim/run").read_text("utf-8"), re.M)
+    wanted = [*(f"package/{case}" for case in cases),
+              *(f"tests/sim/run {mode} " for mode in modes if mode != "modes")]
+    assert cases and modes and [text for text in wanted if text not in commands] == []
