@@ -1,5 +1,6 @@
-# Runs the checks on each change, and all tests each night. A version's tag builds a release once
-# both have passed. It publishes nothing: CONTRIBUTING.md has those steps.
+# Runs `.ci/run` on each change, `scripts/check --all` each night, and the steps of
+# `scripts/check --release` each week. A version's tag builds a release once the first two have
+# passed. It publishes nothing: CONTRIBUTING.md has those steps.
 name: CI
 
 on:
@@ -9,6 +10,7 @@ on:
     tags: ["v*"]
   schedule:
     - cron: "17 2 * * *"
+    - cron: "47 6 * * 6" # the steps of a release
   workflow_dispatch:
 
 permissions:
@@ -16,6 +18,7 @@ permissions:
 
 jobs:
   ci:
+    if: github.event.schedule != '47 6 * * 6'
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # Tests make network namespaces and mounts, and need an init that reaps orphans.
@@ -37,7 +40,9 @@ jobs:
       - run: .ci/run
 
   all:
-    if: github.ref_type == 'tag' || contains('schedule workflow_dispatch', github.event_name)
+    if: >-
+      github.ref_type == 'tag' ||
+      github.event.schedule == '17 2 * * *' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 240
     # The tests mount their own files into containers, so the engine must run inside this one.
@@ -70,7 +75,7 @@ jobs:
 
   # The next Python, and the newest release of each library. A failure holds up no release.
   next:
-    if: contains('schedule workflow_dispatch', github.event_name)
+    if: github.event.schedule == '17 2 * * *' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container: {image: "debian:bookworm", options: --init --privileged}
@@ -84,7 +89,7 @@ jobs:
 
   # The tests' bounds on times. A shared runner may miss one, so a failure holds up no release.
   bounds:
-    if: contains('schedule workflow_dispatch', github.event_name)
+    if: github.event.schedule == '17 2 * * *' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
@@ -112,7 +117,7 @@ jobs:
 
   # The newest gcc, clang and C libraries, with warnings as errors. A failure holds up no release.
   next-c:
-    if: contains('schedule workflow_dispatch', github.event_name)
+    if: github.event.schedule == '17 2 * * *' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container: {image: "debian:testing", options: --init --privileged}
@@ -127,6 +132,56 @@ jobs:
       - run: scripts/check
       - run: cmake --preset clang && cmake --build --preset clang
       - run: cmake --preset release -DTENURE_TESTS=OFF && cmake --build --preset release
+
+  # `all` and the bounds run each night. The other benchmarks need a quiet machine, and DeerFlow's
+  # suites its checkout.
+  list-steps:
+    if: github.event.schedule == '47 6 * * 6' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    outputs: {names: "${{ steps.list.outputs.names }}"}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash # which fails if a command of the pipe does
+        run: |
+          names=$(scripts/check --release --list | cut -d ' ' -f 1 |
+              grep -vE '^(all$|bench/|deerflow/)' | jq -cnR '[inputs]')
+          echo "names=$names" >>"$GITHUB_OUTPUT"
+
+  step:
+    needs: list-steps
+    strategy:
+      fail-fast: false
+      matrix: {name: "${{ fromJSON(needs.list-steps.outputs.names) }}"}
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    container:
+      image: debian:bookworm
+      options: --init --privileged --volume /var/lib/docker
+    env: {DOCKER_HOST: "unix:///run/tests-docker.sock", STEP: "${{ matrix.name }}"}
+    steps:
+      - name: Install git, Python, Compose and the engine that it recommends
+        run: |
+          apt-get update
+          apt-get install -y --install-recommends ca-certificates git python3 docker-compose
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", cache: false}
+      - uses: actions/setup-node@v4
+        with: {node-version: 22}
+      - uses: mamba-org/setup-micromamba@v2
+        with: {init-shell: none}
+      - name: Run the step
+        run: |
+          dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
+          timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
+          scripts/check --release "$STEP"
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with: {name: "step-${{ strategy.job-index }}", path: build/check-release}
 
   release:
     if: github.ref_type == 'tag'
