@@ -4,7 +4,7 @@
  * The lost log may have gone further than the state that is left. If the new log used those numbers
  * again, a write that was sent before the loss would look newer than the writes after it. So the
  * new log leaves a gap. Nothing records how far the lost log went, so the gap is an assumption,
- * which docs/backup.md states. Pure. */
+ * which docs/protocol.md states (1.7). Pure. */
 #ifndef RAFT_RECOVERY_LOG_GAP_H_
 #define RAFT_RECOVERY_LOG_GAP_H_
 
