@@ -32,6 +32,7 @@ struct output_file {
 };
 
 static bool open_destination(struct output_file *file, const char *path);
+static bool is_mount_point(const char *path);
 static bool follow_links(char *path, bool *out_is_descriptor);
 static bool open_temporary(struct output_file *file);
 static bool replace_target(struct output_file *file);
@@ -102,20 +103,27 @@ static bool open_destination(struct output_file *file, const char *path)
         file->fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
         return file->fd >= 0;
     }
-    struct statx about;
-    bool exists = statx(AT_FDCWD, path, 0, STATX_TYPE, &about) == 0;
+    struct stat about;
+    bool exists = stat(path, &about) == 0;
     bool is_descriptor = false;
     if ((!exists && errno != ENOENT) || !path_format(file->target, NULL, path) ||
         !follow_links(file->target, &is_descriptor)) {
         return false;
     }
-    if (!exists || (S_ISREG(about.stx_mode) && !is_descriptor &&
-                    (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) == 0)) {
+    if (!exists || (S_ISREG(about.st_mode) && !is_descriptor && !is_mount_point(path))) {
         return open_temporary(file);
     }
-    file->truncates = S_ISREG(about.stx_mode);
+    file->truncates = S_ISREG(about.st_mode);
     file->fd = open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
     return file->fd >= 0;
+}
+
+/* Returns false also if it cannot tell: before Linux 5.8, or if a seccomp filter refuses statx. */
+static bool is_mount_point(const char *path)
+{
+    struct statx about;
+    return statx(AT_FDCWD, path, 0, 0, &about) == 0 &&
+           (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }
 
 /* Follows the symbolic links of `path`, in place. Unlike realpath(), it also follows a link whose

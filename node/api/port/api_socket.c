@@ -48,6 +48,7 @@ static enum status bind_and_listen(struct api_socket *own, const struct place *p
                                    char *out_why);
 static int bind_with_mode(int fd, const struct api_socket *socket);
 static bool set_access(const struct api_socket *socket, const struct place *place);
+static bool set_mode(const struct place *place, mode_t mode);
 static struct api_file_id file_id(int directory, const char *name);
 static bool same_file(struct api_file_id a, struct api_file_id b);
 static bool address_of(const char *path, struct sockaddr_un *out_address);
@@ -431,9 +432,24 @@ static bool set_access(const struct api_socket *socket, const struct place *plac
     }
     struct stat about;
     return fstatat(place->directory, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
-           ((about.st_mode & 07777) == socket->mode ||
-            fchmodat(place->directory, place->name, (mode_t)socket->mode, AT_SYMLINK_NOFOLLOW) ==
-                0);
+           ((about.st_mode & 07777) == socket->mode || set_mode(place, (mode_t)socket->mode));
+}
+
+/* Sets the socket file's mode without following a link. It uses fchmodat() only if the way through
+ * /proc fails: since glibc 2.39 that function calls fchmodat2, which an older seccomp filter, such
+ * as that of systemd 247, answers with EPERM or by killing the process. */
+static bool set_mode(const struct place *place, mode_t mode)
+{
+    int fd = openat(place->directory, place->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    char path[32];
+    (void)snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    struct stat about;
+    bool done = fstat(fd, &about) == 0 && S_ISSOCK(about.st_mode) && chmod(path, mode) == 0;
+    (void)close(fd);
+    return done || fchmodat(place->directory, place->name, mode, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
 static struct api_file_id file_id(int directory, const char *name)

@@ -9,8 +9,12 @@ from snapshot_files import snapshots_of, write_entries
 
 EVERYTHING = ("pwritev2,io_uring,kaio,o_tmpfile,o_direct,link,fallocate,rename_flags,statx,pidfd,"
               "close_range,after_3_17")
-KERNELS = (EVERYTHING, "rwf_dsync", "o_tmpfile", "o_direct", "rename_flags", "close_range")
-OPTIONS = ["--reserve", "1MiB", "--snapshot-entries", "16"]
+# A shared glibc cannot start a thread or check access after EPERM; only the static programs can.
+OLD_ENGINE = "after_3_17_eperm" + ("" if os.environ.get("TENURE_STATIC") else ",clone3,faccessat2")
+KERNELS = (EVERYTHING, OLD_ENGINE, "rwf_dsync", "o_tmpfile", "o_direct", "rename_flags",
+           "close_range")
+# The umask takes bits of this mode away, so the node must set it after it has made the socket.
+OPTIONS = ["--reserve", "1MiB", "--snapshot-entries", "16", "--socket-mode", "0666"]
 
 
 def refusing(cluster, refused):
@@ -37,6 +41,7 @@ def expect_all_works(refused):
         write_entries(node, 40)
         wait_until(lambda: snapshots_of(node), f"{refused}: a snapshot is stored", 10)
         run_tenure(cluster, node, "hold", "job", "--", "true")
+        run_tenure(cluster, node, "snapshot", "save", f"{cluster.folder}/backup")
         with node.api() as api:
             token = api.take("last", owner="a", ttl_ms=600000)["token"]
         node.kill()
@@ -59,9 +64,10 @@ def expect_failure(refused):
 
 @pytest.mark.quick
 @pytest.mark.slow
-@pytest.mark.rounds(1, long=6)
+@pytest.mark.rounds(2, long=7)
 def case_refusing_kernel(rounds):
-    """Log, snapshots, `hold`, recovery and restart work without what is refused."""
+    """Log, snapshots, `hold`, backup, recovery and restart work without what is refused."""
+    os.umask(0o022)
     for refused in KERNELS[:rounds]:
         expect_all_works(refused)
     expect_failure("pwritev2,pwritev")

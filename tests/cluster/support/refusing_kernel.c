@@ -1,6 +1,7 @@
 /* Runs a program on a kernel that refuses what older kernels, sandboxes and network file systems
  * refuse: `refusing_kernel WHAT[,WHAT...] PROGRAM [ARGUMENT...]`. A seccomp filter answers in the
- * kernel's place, so it holds for every library and for every child.
+ * kernel's place, so it holds for every library and for every child. If two refusals cover a call,
+ * the later one gives the error.
  *
  * Exit code 77: there are no such filters here. */
 #include <errno.h>
@@ -43,7 +44,10 @@ static const struct refusal refusals[] = {
     {"statx", SYS_statx, 0, 0, ENOSYS},
     {"pidfd", SYS_pidfd_open, 0, 0, ENOSYS},
     {"close_range", SYS_close_range, 0, 0, ENOSYS},
+    {"clone3", SYS_clone3, 0, 0, ENOSYS},
+    {"faccessat2", SYS_faccessat2, 0, 0, ENOSYS},
     {"after_3_17", CALLS_AFTER_3_17, 0, 0, ENOSYS},
+    {"after_3_17_eperm", CALLS_AFTER_3_17, 0, 0, EPERM}, /* as older container engines do */
 };
 
 /* Little-endian: the flags are in the first half of their argument. */
