@@ -3,6 +3,7 @@ import contextlib
 import dataclasses
 import pathlib
 import subprocess
+import tempfile
 from collections.abc import Iterator
 
 from harness import Skip
@@ -73,6 +74,16 @@ def unpack_packages(arch: str, target: pathlib.Path, *packages: str,
     """Debian's packages with their dependencies, by default from the suite of the release."""
     run("bash", "-c", '. "$1" && unpack_packages "${@:2}"', "bash", ROOT / "scripts/setup", arch,
         target, sources, *packages)
+
+
+def unpack_suite(suite: str, arch: str, target: pathlib.Path, *packages: str) -> None:
+    """The same from another suite, at this machine's mirror."""
+    mirror = run("bash", "-c", '. "$0" && mirror', ROOT / "tests/fresh/roots.sh")
+    with tempfile.TemporaryDirectory() as sources:
+        pathlib.Path(sources, "debian.list").write_text(
+            "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
+            f"{mirror} {suite} main\n")
+        unpack_packages(arch, target, *packages, sources=pathlib.Path(sources))
 
 
 def unpacked_command(root: pathlib.Path, name: str) -> list[pathlib.Path | str]:

@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 
 import pytest
 
@@ -19,8 +20,9 @@ from ephemeral_nodes import Sidecar, invite
 from harness import Cluster, Node, Skip, check, wait_until
 from node_reports import metric
 from release_files import (MACHINES, PROGRAMS, Release, build_release, container, load_image,
-                           require_debian, require_engine, unpack_packages, unpacked_command)
-from test_debian import APT, Machine, boot, run
+                           require_debian, require_engine, unpack_packages, unpack_suite,
+                           unpacked_command)
+from test_debian import FOR_SYSTEMD, Machine, boot, check_lease, run
 from test_installed_manual import check_manual
 from test_unit import ROOT
 
@@ -146,16 +148,10 @@ def case_release_empty_root(native: Release, tmp_path: pathlib.Path) -> None:
 @pytest.mark.long_only
 def case_release_glibcs(native: Release, tmp_path: pathlib.Path) -> str:
     """A static glibc that loads a module of another glibc dies."""
-    mirror = run("bash", "-c", '. "$0" && mirror', ROOT / "tests/fresh/roots.sh")
     versions = []
     for suite in ("bullseye", "sid"):
-        root, sources = tmp_path / suite, tmp_path / f"{suite}-sources"
-        sources.mkdir()
-        (sources / "debian.list").write_text(
-            "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] "
-            f"{mirror} {suite} main\n")
-        unpack_packages(native.arch, root, "libc-bin", "libnss-myhostname", "libnss-systemd",
-                        sources=sources)
+        root = tmp_path / suite
+        unpack_suite(suite, native.arch, root, "libc-bin", "libnss-myhostname", "libnss-systemd")
         (root / "etc/nsswitch.conf").write_text(NSSWITCH)
         (root / "etc/group").write_text("clients:x:77:\n")
         run("chroot", root, "getent", "hosts", "only-myhostname-knows.localhost")
@@ -339,18 +335,52 @@ def case_release_image(native: Release) -> None:
         run("docker", "exec", node, "tenure", "--deadline=60s", "renew", "box", "--owner=gateway")
 
 
-@pytest.mark.long_only
-def case_release_service(native: Release) -> None:
-    """Installed as the manual says, the tar file's node serves under its systemd unit."""
-    commands = code_block("Install the tar file")
-    # systemd mounts file systems to confine a service.
-    options = ("--cgroupns=private", "--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined",
-               "--tmpfs", "/sys/fs/cgroup")
-    with contextlib.closing(Machine(require_debian(), native.dist, *options)) as machine:
-        machine.sh(f"apt-get update; {APT} install systemd")
+@contextlib.contextmanager
+def systemd_machine(release: Release, suite: str, root: pathlib.Path) -> Iterator[Machine]:
+    """A container under that suite's systemd, with no network and the release's files at /mnt."""
+    require_engine()
+    unpack_suite(suite, release.arch, root, "systemd", "base-files", "base-passwd", "bash",
+                 "coreutils", "dash", "grep", "gzip", "mount", "passwd", "tar")
+    for name in ("passwd", "group"):
+        shutil.copy(root / f"usr/share/base-passwd/{name}.master", root / "etc" / name)
+    (root / "etc/machine-id").touch()  # without it, systemd asks the questions of a first boot
+    (root / "usr/local").mkdir(exist_ok=True)
+    image = f"tenure-systemd-{os.getpid()}"
+    with contextlib.ExitStack() as stack:
+        run("sh", "-c", 'tar -c -C "$0" . | docker import - "$1"', root, image)
+        stack.callback(run, "docker", "rmi", image)
+        machine = Machine(image, release.dist, "--network=none", *FOR_SYSTEMD)
+        stack.callback(machine.close)
         boot(machine)
-        machine.sh(f"cd /mnt\n{commands.replace('amd64', native.arch)}")
-        machine.sh("tenure --deadline 60s cluster init; tenure --deadline 60s claim box")
+        try:
+            yield machine
+        finally:
+            print(machine.sh("journalctl -n 20 -u tenured"))
+
+
+@pytest.mark.long_only
+@pytest.mark.parametrize("suite", ["bullseye", "bookworm", "trixie"])
+def case_release_service(native: Release, suite: str, tmp_path: pathlib.Path) -> str:
+    """Installed as the manual says, the tar file's node serves and restarts under systemd. It also
+    does so if the unit answers an unknown system call with EPERM, as older units do, or kills for
+    it, which is systemd's default."""
+    with systemd_machine(native, suite, tmp_path / suite) as machine:
+        machine.sh(f"cd /mnt\n{code_block('Install the tar file').replace('amd64', native.arch)}")
+        said = machine.sh("tenure --deadline 60s cluster init; "
+                          "tenure --deadline 60s claim box --owner gateway --ttl 1h")
+        [token] = [word for word in said.split() if word.startswith("token=")]
+        before = machine.service("MainPID")
+        machine.sh(f"kill -KILL {before}")
+        wait_until(lambda: machine.service("MainPID") not in ("0", before), "a new process", HANG_S)
+        check_lease(machine, token)
+        for error in ("ENOSYS", "EPERM", ""):
+            machine.sh(f"""unit=/etc/systemd/system/tenured.service.d; mkdir -p $unit
+                printf '[Service]\\nSystemCallErrorNumber={error}\\n' >$unit/error.conf
+                systemctl daemon-reload; systemctl restart tenured
+                grep '^Seccomp:.2' /proc/$(systemctl show --value -p MainPID tenured)/status
+                test $(stat -c %a /run/tenure/api.sock) = 660""")
+            check_lease(machine, token)
+        return f"systemd {machine.sh('systemctl --version').split()[1]}"
 
 
 def follow_advice(command: str, folder: pathlib.Path) -> None:
