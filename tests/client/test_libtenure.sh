@@ -50,10 +50,11 @@ flags() { pkg-config "$@" tenure; }
 "$cc" "$@" -Wall ${TENURE_WERROR:+-Werror} $(flags --cflags) "$folder/user.c" \
     -o "$folder/shared" $(flags --libs)
 LD_LIBRARY_PATH="${library%/*}" "$folder/shared" || fail "the shared library does not work"
+# This takes the shared OpenSSL, so it needs neither zlib nor zstd, which may not be installed.
 # shellcheck disable=SC2046
 "$cc" "$@" -Wall ${TENURE_WERROR:+-Werror} $(flags --cflags) "$folder/user.c" \
     -o "$folder/static" "$archive" \
-    $(flags --static --libs-only-l | sed 's/-ltenure\b//')
+    $(flags --static --libs-only-l | sed -E 's/-l(tenure|z|zstd)\b//g')
 "$folder/static" || fail "the static library does not work"
 
 cat > "$folder/CMakeLists.txt" <<'END'
