@@ -51,6 +51,30 @@ enum listener_owner running_node_find_owner(const char *dir, const char *address
                : find_socket_owner(pid, address);
 }
 
+bool running_node_may_have_more_groups(const char *dir)
+{
+    static const char label[] = "Groups:";
+    char path[PROC_PATH_LEN];
+    (void)snprintf(path, sizeof path, "/proc/%d/status", (int)find_pid(dir));
+    FILE *status = fopen(path, "re"); /* no process has the pid 0 */
+    if (status == NULL) {
+        return true;
+    }
+    char *line = NULL;
+    size_t size = 0;
+    bool has_more = false;
+    while (getline(&line, &size, status) > 0) {
+        char *rest = strncmp(line, label, sizeof label - 1) == 0 ? line + sizeof label - 1 : NULL;
+        for (const char *word; (word = strsep(&rest, " \t\n")) != NULL;) {
+            gid_t gid = (gid_t)strtoul(word, NULL, 10);
+            has_more = has_more || (word[0] != '\0' && gid != getegid() && group_member(gid) == 0);
+        }
+    }
+    free(line);
+    (void)fclose(status);
+    return has_more;
+}
+
 /* Returns the pid in the directory's lock file, or 0 unless that process is seen to have the file
  * open. A node in a container writes a pid that means another process here. */
 static pid_t find_pid(const char *dir)

@@ -90,7 +90,8 @@ enum status api_socket_check(const struct api_socket_config *config, char *out_w
     }
     if (st == STATUS_OK &&
         faccessat(AT_FDCWD, place.directory_path, W_OK | X_OK, AT_EACCESS) != 0) {
-        st = refuse_socket_path(out_why, STATUS_IO, socket.path, strerror(errno));
+        st = refuse_socket_path(out_why, errno == EACCES ? STATUS_DENIED : STATUS_IO, socket.path,
+                                strerror(errno));
     }
     if (st == STATUS_OK) {
         st = check_place(socket.path, &place, false, out_why);
@@ -352,7 +353,7 @@ static enum status check_group(const struct api_socket *own, const struct place 
     bool refused = fchown(fd, (uid_t)-1, gid) != 0 && (errno == EPERM || errno == EINVAL);
     (void)close(fd);
     return refused ? refuse_socket_path(
-                         out_why, STATUS_IO, own->path,
+                         out_why, STATUS_DENIED, own->path,
                          "cannot be given to socket_group: make the node's user a member of it")
                    : STATUS_OK;
 }

@@ -12,6 +12,7 @@ from harness import Cluster, Skip, check, free_port, wait_until
 from node_start import SMALL, log_of, unshare, wait_answers
 
 NOBODY = 65534
+CLIENTS = 54321  # a group
 ANY = "127.0.0.1:0"
 CHECK, START = ["--check-config"], []
 
@@ -149,6 +150,34 @@ def case_ordinary_user():
         wait_until(lambda: log_of(node).count("=started ") == 3, "the third start")
         code, text = run_with(node, CHECK)
         check(code == 0 and "not_checked option=socket" in text, f"mode 0060: {code}: {text}")
+
+
+def case_groups_of_the_service():
+    """The node has a group that its user lacks in a shell, as under SupplementaryGroups=."""
+    if os.geteuid() != 0:
+        raise Skip("needs root, to give the node a group")
+    with Cluster(1, options=SMALL, ready=False) as cluster:
+        node = cluster.nodes[0]
+        drop_privileges(cluster, node)
+        shell, node.prefix = node.prefix, [*node.prefix[:-1], f"--groups=7,{CLIENTS}"]
+        shared = os.path.join(cluster.folder, "shared")
+        os.mkdir(shared)
+        os.chown(shared, 0, CLIENTS)
+        os.chmod(shared, 0o775)
+        node.options = ["--socket-group", str(CLIENTS), "--redis", f"{shared}/redis.sock"]
+        cluster.found()
+        code, text = run_with(node, CHECK, prefix=shell)
+        check(code == 0 and "not_checked option=socket" in text and
+              "not_checked option=redis" in text, f"without the group: exit {code}: {text}")
+        code, text = run_with(node, CHECK)
+        check(code == 0 and "not_checked" not in text, f"with the group: exit {code}: {text}")
+        for options, prefix in ((["--socket-group", "root"], None),
+                                (["--socket", f"{shared}/no/such/api.sock"], shell)):
+            code, text = run_with(node, [*options, *CHECK], prefix=prefix)
+            check(code == 2, f"{options} is no matter of the node's groups: exit {code}: {text}")
+        node.stop()
+        code, text = run_with(node, CHECK, prefix=shell)
+        check(code == 2 and "socket_group" in text, f"beside no node: exit {code}: {text}")
 
 
 def case_node_out_of_sight():
