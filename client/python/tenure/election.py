@@ -7,6 +7,7 @@ from typing import Callable, Iterator
 
 from tenure._internal.keeper import election as core
 from tenure._internal.keeper.election import Leader
+from tenure._internal.rpc.blocked_loop import warn_if_on_loop
 from tenure._internal.rpc.blocking import blocking
 from tenure._internal.rpc.threads import run
 from tenure.duration import Duration
@@ -76,6 +77,7 @@ class Observer(Iterator[Leader]):
         self.close()
 
     def __next__(self) -> Leader:
+        warn_if_on_loop()
         try:
             return run(self._core.__anext__())
         except StopAsyncIteration:

@@ -6,6 +6,7 @@ from types import TracebackType
 from typing import Iterator
 
 from tenure._internal.rpc import watch as core
+from tenure._internal.rpc.blocked_loop import warn_if_on_loop
 from tenure._internal.rpc.threads import run
 from tenure._internal.rpc.watch import Told
 
@@ -65,6 +66,7 @@ class Watch(Iterator[Told]):
         self.close()
 
     def __next__(self) -> Told:
+        warn_if_on_loop()
         try:
             return run(self._core.__anext__())
         except StopAsyncIteration:

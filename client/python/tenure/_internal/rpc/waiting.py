@@ -9,6 +9,7 @@ from typing import Callable
 
 from tenure._internal.protocol.protocol import Request, Result
 from tenure._internal.protocol.rules import DEADLINE_MS_MAX, WAIT_MS_MAX
+from tenure._internal.rpc.blocked_loop import warn_if_on_loop
 from tenure._internal.rpc.call import Call, is_repeatable, not_connected, retryable
 from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.places import POLL_NS_MIN, Place
@@ -36,6 +37,8 @@ async def wait_for_key(
             place.leave(True)  # Here the call still releases the grant after an interrupt.
         return outcome
 
+    if not pool.runtime.is_event_loop:
+        warn_if_on_loop()
     end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
     limit_ns = now_ns() + length_ms * NS_PER_MS
     part_ms_max = WAIT_MS_MAX if length_ms > DEADLINE_MS_MAX else length_ms
