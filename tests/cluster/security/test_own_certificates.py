@@ -12,13 +12,13 @@ DAY_S = 86400
 PORTS = {"api": "network", "http": "http", "redis": "redis"}  # the option, and the metrics' prefix
 
 
-def make_certificate(path: str, days: int) -> None:
+def make_certificate(path: str, days: int, *options: str) -> None:
     """Writes a self-signed certificate to PATH.pem, and its key to PATH.key."""
     if not shutil.which("openssl"):
         raise Skip("there is no openssl command")
     openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "group:P-256", "-nodes", "-days",
             str(days), "-subj", "/CN=operator", "-addext", "basicConstraints=critical,CA:TRUE",
-            "-keyout", f"{path}.key", "-out", f"{path}.pem")
+            "-keyout", f"{path}.key", "-out", f"{path}.pem", *options)
 
 
 def case_port_certificates_expire() -> None:
@@ -51,6 +51,18 @@ def case_port_certificates_expire() -> None:
         what = findings(cluster, node)["port_certificate"]["what"]
         check("api_tls_cert" not in what and "http_tls_cert has expired" in what and
               "redis_tls_cert expires in " in what, what)
+
+
+def case_own_ca_for_servers_only() -> None:
+    with Cluster(1, ready=False) as cluster:
+        node, path = cluster.nodes[0], os.path.join(cluster.folder, "ca")
+        make_certificate(path, 90, "-addext", "extendedKeyUsage=serverAuth")
+        node.start()
+        wait_until(node.status, "the node answers")
+        code, _, err = cluster.cli(node, "cluster", "init", "--ca-cert", f"{path}.pem", "--ca-key",
+                                   f"{path}.key")
+        check(code == 2 and "serverAuth and clientAuth" in err and "ca_key" not in err,
+              f"exit {code}: {err}")
 
 
 def case_own_ca_expires() -> None:

@@ -75,7 +75,7 @@ UNIT(test_credentials__an_authority_is_tried_before_it_counts)
     } cases[] = {
         {NID_subject_key_identifier, NULL, STATUS_OK, ""},
         {NID_ext_key_usage, "serverAuth,clientAuth", STATUS_OK, ""},
-        {NID_ext_key_usage, "serverAuth", STATUS_INVALID, "purpose"},
+        {NID_ext_key_usage, "serverAuth", STATUS_INVALID, "serverAuth and clientAuth"},
         {NID_ext_key_usage, "codeSigning", STATUS_INVALID, "purpose"},
         {NID_name_constraints, "critical,permitted;URI:.example.org", STATUS_INVALID,
          "name constraints"},
