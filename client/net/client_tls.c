@@ -208,7 +208,10 @@ static void prepare(void)
     CHECK(pthread_key_create(&thread_key, on_thread_end) == 0);
     CHECK(pthread_atfork(NULL, NULL, on_fork) == 0);
 #if OPENSSL_VERSION_MAJOR < 4
-    /* The newest handler runs first, so this one is registered after those of OpenSSL's start. */
+    /* The newest handler runs first, so this one is registered after those of OpenSSL's start.
+     * OpenSSL's manual promises neither that order, nor that the handlers run before it frees
+     * anything. cluster/remote_exit_inside_openssl fails if the cleanup does not wait for this one,
+     * and cluster/remote_exit_during_handshake may crash if it comes too late. */
     if (OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1) {
         CHECK(OPENSSL_atexit(on_cleanup) == 1);
     }

@@ -63,8 +63,12 @@ bool request_line_is_stand_in(const char *header_name)
 
 /* libmicrohttpd 1.0.1 refuses HTTP/1.1 without a Host, as health checks send it, so each request
  * gets an empty one. The library takes the end of the last header's value for the end of what it
- * has read, so the value is the end of the request line. Other releases get no such header: the
- * earlier ones need none, and the later ones may refuse a second Host. */
+ * has read, so the value is the end of the request line. Other releases get no such header: 0.9
+ * needs none, and the later ones may refuse a second Host. 1.0.0 refuses such a request too, but
+ * the stand-in was never tested with it.
+ *
+ * The library's manual allows MHD_set_connection_value() only in the access handler, which runs
+ * too late for this. If the earlier call stops working, cluster/http_syntax fails. */
 static bool add_stand_in(struct MHD_Connection *connection, const char *target)
 {
     if (strcmp(MHD_get_version(), "1.0.1") != 0) {
