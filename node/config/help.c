@@ -58,12 +58,14 @@ static const struct item general_options[] = {
 };
 
 static const struct item offline_options[] = {
-    {"--inspect PATH", "Describe a snapshot file or the data directory of a stopped node. Same as "
+    {"--inspect PATH", "Describe a snapshot file or the data directory of a stopped node. It "
+                       "repairs the leftovers of a crash there, as a start would. Same as "
                        "`tenure snapshot inspect`."},
     {"--recover DIR", "After a lost quorum, turn the stopped node in DIR into a cluster of one. "
                       "Preview with --dry-run, confirm with --yes-i-know; --force skips the check "
                       "that the quorum is really lost. Same as `tenure cluster recover`."},
-    {"--restore FILE", "Bootstrap a new cluster from a snapshot, in an empty data directory. Same "
+    {"--restore FILE", "Bootstrap a new cluster from a snapshot, in an empty data directory. Stop "
+                       "every node of the old cluster before you start it. Same "
                        "as `tenure snapshot restore`."},
     {"--token-floor N", "Issue fencing tokens above N after a recovery or restore. By default the "
                         "floor comes from the wall clock."},

@@ -12,6 +12,7 @@ struct offline_report {
     /* Two fields for each other node: its id, and its address (may be empty). */
     struct fields nodes;
     const char *nodes_name;
+    bool has_repairs; /* true if the command has repaired a file of the data directory */
 };
 
 void offline_report_init(struct offline_report *report, bool json);

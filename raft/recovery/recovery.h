@@ -41,6 +41,7 @@ struct recovery_found {
     bool incomplete; /* the log may lack entries that this node has acknowledged */
     bool differs;    /* True if a comparison has found this table to differ from others. */
     bool member;     /* True if this node is a member in the last configuration that it knows. */
+    bool has_dropped_tokens; /* True if a restore has dropped at least one access token. */
     unsigned voter_count;
     /* The ids of the voters in the last configuration, whether or not it is committed. */
     uint64_t voters[RECOVERY_VOTERS_MAX];

@@ -142,7 +142,8 @@ def case_access_life():
         for options in (["--keep-access-tokens"], []):
             check(node.stop() == 0, "the node stops")
             node.data += "-restored"
-            offline(cluster, "snapshot", "restore", snapshot, "--data", node.data, *options)
+            said = offline(cluster, "snapshot", "restore", snapshot, "--data", node.data, *options)
+            check(("access tokens were dropped" in said) != bool(options), f"{options}: {said}")
             cluster.restart(node)
             wanted = [kind for kind in before if options or kind != "token"]
             check(kinds(node) == wanted and logs_in(node, token) == bool(options),
@@ -150,7 +151,8 @@ def case_access_life():
 
 
 def offline(cluster, *arguments):
-    subprocess.run([cluster.program("tenure"), *arguments], check=True, capture_output=True)
+    return subprocess.run([cluster.program("tenure"), *arguments], check=True, capture_output=True,
+                          text=True).stderr
 
 
 def kinds(node):

@@ -245,6 +245,36 @@ UNIT_WITH(test_offline__restores_then_recovers, set_up, tear_down)
     expect(place->out, "generation: 2\n");
 }
 
+UNIT_WITH(test_offline__a_restore_first_warns_of_the_old_cluster, set_up, tear_down)
+{
+    struct place *place = *state;
+    char line[512];
+    (void)snprintf(line, sizeof line, "--restore %s --data %s", place->snapshot, place->data);
+    assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
+    assert_ptr_equal(strstr(place->err, "This is a new cluster. Stop every node of the old one"),
+                     place->err);
+    expect(place->err, "replacing-a-node.md");
+    expect(place->err, "\nLeases ended by the restore: 0. Teardown markers kept: 0.\n");
+    assert_ptr_equal(strstr(place->out, "cluster_id: "), place->out);
+}
+
+UNIT_WITH(test_offline__a_dry_run_admits_a_repair, set_up, tear_down)
+{
+    struct place *place = *state;
+    char line[512];
+    (void)snprintf(line, sizeof line, "--restore %s --data %s", place->snapshot, place->data);
+    assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
+    (void)snprintf(line, sizeof line, "%s/raft/snapshot-9-9-9.meta", place->data);
+    write_file(line, slice_text("a crash came before the snapshot itself"));
+    assert_int_equal(run_on(place, "--recover %s --dry-run", place->data), NODE_EXIT_STOPPED);
+    expect(place->out, "files_mended: 1\n");
+    assert_null(strstr(place->err, "Nothing was changed"));
+    expect(place->err, "were repaired");
+    assert_int_equal(run_on(place, "--recover %s --dry-run", place->data), NODE_EXIT_STOPPED);
+    expect(place->out, "files_mended: 0\n");
+    expect(place->err, "Nothing was changed. Run this on every survivor");
+}
+
 /* Whatever the survivor had been given, it lets others in. */
 UNIT_WITH(test_offline__a_recovered_node_can_sign, set_up, tear_down)
 {
