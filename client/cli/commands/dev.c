@@ -314,9 +314,12 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
     uint64_t until_ns = tenure_now_ns() + STOP_NS_MAX;
     for (unsigned i = 0; i < NODES_MAX; i++) {
         struct dev_node *node = &dev->nodes[i];
-        while (node->pid != 0 && running_pid(node) == node->pid) {
-            if (tenure_now_ns() >= until_ns) {
+        for (bool is_killed = false; node->pid != 0 && running_pid(node) == node->pid;) {
+            if (!is_killed && tenure_now_ns() >= until_ns) {
+                is_killed = true;
                 (void)kill(node->pid, SIGKILL);
+                fprintf(stderr, "tenure: node %u did not stop in time, so it is killed\n",
+                        node->number);
             }
             step_wait();
         }

@@ -37,7 +37,7 @@ bool held_key_obtain(struct held_key *held, struct held_key_grant *out_grant,
                      enum exit_code *out_code);
 
 /* Returns when the lease of the struct held_key `ctx` expires, or 0 if it is lost. Prints a
- * notice once if it has been re-established under a new token. */
+ * notice once if it has been re-established under a new token. Only for a running command. */
 uint64_t held_key_until_ns(void *ctx);
 
 /* Asks the node whether a `take` has ended the lease. Returns false if no answer comes. */

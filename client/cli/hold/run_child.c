@@ -4,7 +4,7 @@
  * The lease may be released only when no process acts under it any more. So this process adopts the
  * command's orphans, and continues until the command's group is empty. Processes left in the group
  * after the command has exited get some time to finish, as the last stage of a pipeline needs, and
- * are then killed. */
+ * are then killed, with a line on standard error. */
 #include "client/cli/hold/run_child.h"
 
 #include <poll.h>
@@ -37,11 +37,13 @@ struct child_run {
     /* When to kill the processes that remain in the command's group after the command itself has
      * exited. */
     uint64_t rest_ns;
+    bool is_rest_killed; /* true once this process has killed such a process */
 };
 
 static void signal_group(void *ctx, int number);
 static bool launch(struct child_run *run);
 static void poll_child(struct child_run *run);
+static void kill_group(struct child_run *run);
 static void pass_signal(struct child_run *run, int number);
 static void collect(struct child_run *run);
 static int look_interval_ms(const struct child_run *run);
@@ -68,6 +70,11 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     child_close(&run.child);
     if (run.lost) {
         return EXIT_CODE_LOST;
+    }
+    if (run.is_rest_killed && !run.no_watchdog) { /* the exit code does not show it */
+        complain("the command has exited, so the processes that it left were killed; to let one "
+                 "run on without the lease, start it with `setsid`",
+                 NULL);
     }
     if (WIFSIGNALED(run.child.status) && WTERMSIG(run.child.status) == SIGINT) {
         (void)kill(run.child.reads && !run.interrupted ? 0 : getpid(), SIGINT);
@@ -138,8 +145,14 @@ static void poll_child(struct child_run *run)
     collect(run);
     look_at_lease(run);
     if (run->child.ended && tenure_now_ns() >= run->rest_ns) {
-        watchdog_signal(&run->watchdog, SIGKILL);
+        kill_group(run);
     }
+}
+
+static void kill_group(struct child_run *run)
+{
+    run->is_rest_killed |= run->child.ended && child_group_runs(&run->child);
+    watchdog_signal(&run->watchdog, SIGKILL);
 }
 
 /* Passes a signal on. One that ends or stops a job, or comes from a terminal, goes to the whole
@@ -205,7 +218,7 @@ static void look_at_lease(struct child_run *run)
     uint64_t until_ns = run->plan->until_ns(run->plan->ctx);
     if (until_ns == 0) {
         run->lost = run->lost || !run->child.ended;
-        watchdog_signal(&run->watchdog, SIGKILL);
+        kill_group(run);
     } else if (until_ns != run->until_ns) {
         run->until_ns = until_ns;
         watchdog_extend(&run->watchdog, until_ns);

@@ -1,0 +1,64 @@
+"""The command says what it has killed, and reports no re-establishment of a lost lease."""
+import os
+import pathlib
+import signal
+import subprocess
+
+import pytest
+
+from harness import Cluster, check, wait_until
+from held_commands import WAITS, Held, name_of, run
+from run_command import run_line
+from waiting_claims import waiting
+
+
+@pytest.mark.parametrize("verb", ["hold", "elect", "teardown"])
+def case_background_job(verb):
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        code, out, err = run(cluster, node, "k", "--ttl", "6s", "--", "sh", "-c",
+                             "nohup sleep 1000 >/dev/null 2>&1 & echo $!", verb=verb)
+        check(code == 0 and not name_of(out.strip()), f"exit {code}, or the job lives on")
+        check(len(err.splitlines()) == 2 and "`setsid`" in err, f"it said: {err}")
+
+        # The script ends only once its job has left the group.
+        script = "echo $(setsid sh -c 'echo $$; exec sleep 1000 >/dev/null' 2>/dev/null &)"
+        code, out, err = run(cluster, node, "k", "--", "sh", "-c", script, verb=verb)
+        check(name_of(int(out)), "the job with a session of its own was killed")
+        os.kill(int(out), signal.SIGKILL)
+        check(code == 0 and len(err.splitlines()) == 1, f"with setsid: exit {code}: {err}")
+
+
+def case_background_job_of_run():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        node.stop()
+        done = subprocess.run(run_line(node, ["sh", "-c", "sleep 1000 &"]), capture_output=True,
+                              text=True, timeout=60, check=False)
+        check(done.returncode == 0 and done.stderr.count("`setsid`") == 1, f"{done}")
+
+
+def case_dev_kills_a_stuck_node(tmp_path):
+    with Cluster(1, ready=False) as cluster:
+        command = [cluster.program("tenure"), "cluster", "dev", "--dir", tmp_path / "dev"]
+        try:
+            subprocess.run([*command, "1"], capture_output=True, check=True)
+            pid_file, = pathlib.Path(tmp_path, "dev").glob("**/*pid")
+            os.kill(int(pid_file.read_text()), signal.SIGSTOP)
+        finally:
+            done = subprocess.run([*command, "--stop"], capture_output=True, text=True, check=True)
+        check(done.stdout == "stopped 1 nodes\n" and
+              done.stderr.count("node 1 did not stop in time, so it is killed") == 1, f"{done}")
+
+
+def case_lost_lease_is_not_called_reestablished():
+    """`elect` ends while it queues again, so its keeper's last token is that of the lost lease."""
+    with Cluster(1) as cluster, cluster.nodes[0].api() as api:
+        node = cluster.nodes[0]
+        with Held(cluster, node, "k", *WAITS, verb="elect") as held:
+            check(held.line().startswith("in "), "the command did not run")
+            api.take("k", owner="peer", ttl_ms=600_000)
+            wait_until(lambda: waiting(node) == 1, "it queues again")
+            held.process.terminate()
+            said = held.process.stderr.read()
+        check("LOST" in said and "REESTABLISHED" not in said, said)
