@@ -28,6 +28,7 @@ class Network:
     def __init__(self, world, token_file):
         self.state, self.login_ms = "up", 4
         self.load_ms = 0  # by which each open attempt slows a new one
+        self.stall_ms = 0  # for which a login hangs before its round trips
         self.begun, self.logins, self.open, self.open_max = [], 0, 0, 0
         self.client = aio.Client(f"tenure://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"
                                  f"?token_file={token_file}", deadline_ms=60_000)
@@ -46,9 +47,9 @@ class Network:
         if state == "refusing":
             return UnavailableError("refused", status="NOT_CONNECTED")
         ours, theirs = socket.socketpair()
+        login_ms = self.login_ms + self.open * self.load_ms
         if state != "silent":
-            self._world.loop.call_later((self.login_ms + self.open * self.load_ms) / 1000,
-                                        theirs.close)
+            self._world.loop.call_later((self.stall_ms + login_ms) / 1000, theirs.close)
         self.open += 1
         self.open_max = max(self.open_max, self.open)
         with ours, theirs:
@@ -60,6 +61,7 @@ class Network:
             return DeniedError("wrong token", status="DENIED")
         self.logins += 1
         node = Node(address)
+        node.note_round_trip(login_ms * 10**6 // 3, now_ns())
         node.leaderless_ns = now_ns() if state == "leaderless" else 0
         connection = Connection(open_socket(self._world.node.socket_path.encode()), TASKS)
         return connection, nodes.meet(node, address.host.port)
@@ -140,10 +142,18 @@ async def test_a_distant_node_gets_many_handshakes_at_once(world, network):
 async def test_a_client_notices_that_its_node_has_become_distant(world, network):
     await asyncio.gather(*network.crowd(20))
     await network.client.close()
+    await world.at(2500)
     network.login_ms, world.node.fault = 300, lambda _: 1000
     network.crowd(100)
-    await world.at(700)
+    await world.at(2500 + 700)
     assert network.open_max >= 64
+
+
+async def test_logins_that_an_outage_has_held_up_do_not_make_a_node_distant(world, network):
+    await warm_up(network)
+    network.stall_ms, world.node.fault = 450, lambda _: 5000
+    await asyncio.gather(*network.crowd(100))
+    assert network.open_max <= 4
 
 
 async def test_a_slow_program_does_not_take_its_node_for_a_distant_one(world, network):

@@ -221,6 +221,16 @@ def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_the_quickest_reply_shows_the_distance_of_a_node(served, link):
+    with Client(url_of(served, "%s:%d" % link(delay_s=0.3).place), deadline_ms=60_000) as client:
+        client.hello()
+        node = client._core._pool.remote.nodes.chosen
+        assert node.round_trip_ns >= 300 * 10**6
+        node.round_trip_ns = 60 * 10**9  # as after a request that an outage has held up
+        client.hello()
+        assert 300 * 10**6 <= node.round_trip_ns < 60 * 10**9
+
+
 def test_a_fork_waits_for_a_step_of_a_handshake_in_another_thread(served, monkeypatch):
     make, inside, has_begun = TlsStream.__init__, threading.Lock(), threading.Event()
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 _STOPPED_NS = 250 * NS_PER_MS  # A searcher that runs takes a step every 20 ms.
 _PAUSE_MS_PER_ATTEMPT = 25  # So a lasting outage costs 40 attempts a second at most.
+_LOGIN_ROUND_TRIPS = 3  # TCP, TLS and ``hello``
 _NEAR_NS = 24 * NS_PER_MS  # A login that waits so long for its node gains nothing from a second.
 
 
@@ -49,11 +50,14 @@ class Pace:
         """How many handshakes to make at once. At a distant node they overlap, and at a busy one
         they slow each other down. A short wait is more often due to load, so the number grows with
         the square of the wait: to about 150 at a round trip of 100 ms. It falls again as far as
-        the last login took longer than that wait."""
-        waits_ns = sorted(self.nodes.waits_ns.copy())
-        if self.is_in_doubt() or not waits_ns:
+        the last login took longer than that wait.
+
+        Only as much of the wait counts as the node's distance explains. The rest is due to load or
+        to an outage, after which dozens of handshakes at once would all end late."""
+        node, waits_ns = self.nodes.chosen, sorted(self.nodes.waits_ns.copy())
+        if node is None or self.is_in_doubt() or not waits_ns:
             return 0
-        wait_ns = waits_ns[(len(waits_ns) - 1) // 2]
+        wait_ns = min(waits_ns[(len(waits_ns) - 1) // 2], _LOGIN_ROUND_TRIPS * node.round_trip_ns)
         return wait_ns**3 // (_NEAR_NS**2 * max(self.nodes.login_ns, wait_ns, 1))
 
     def error(self) -> TenureError:
