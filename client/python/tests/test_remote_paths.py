@@ -19,6 +19,7 @@ from keeper_bed import WAIT_S, wait_for
 from tenure import Client, UnavailableError, aio
 from tenure._internal.rpc.borrowers import Borrowers
 from tenure._internal.rpc.dial import Dial
+from tenure._internal.rpc.nodes import Nodes
 from tenure._internal.rpc.pace import Turn
 from tenure._internal.rpc.process import process_stamp
 from tenure._internal.rpc.tls import TlsStream
@@ -181,6 +182,17 @@ def test_a_silent_connection_is_left_for_a_new_one_to_the_same_node(served, link
         client.hello()
         dead.stalled = dead.accepted
         assert client.claim("moved", ttl_ms=1000).ok
+
+
+def test_the_connection_that_ends_a_silence_is_not_left_with_the_silent_ones(
+        served, link, monkeypatch):
+    dead, logins, meet = link(), [], Nodes.meet
+    with Client(url_of(served, "%s:%d" % dead.place), deadline_ms=20_000) as client:
+        client.hello()
+        monkeypatch.setattr(Nodes, "meet", lambda *own: logins.append(meet(*own)) or logins[-1])
+        dead.stalled = dead.accepted
+        assert client.owner("nobody's") is None
+        assert logins and not any(node.is_left for node in logins)
 
 
 def test_the_callers_of_a_client_share_one_search(served, link):

@@ -152,9 +152,10 @@ class Nodes:
         self._known: weakref.WeakValueDictionary[object, Node] = weakref.WeakValueDictionary()
 
     def meet(self, new: Node, node_id: object) -> Node:
-        """For a connection that has logged in: the node that all connections to it share."""
+        """For a connection that has logged in: the node that all connections to it share. It does
+        not join silent ones, since their path may be dead, and it would be given up with them."""
         node = self._known.get((new.address, node_id))
-        if node is None or node.is_left:
+        if node is None or node.is_left or node.is_silent():
             node = self._known[new.address, node_id] = new
         node.checked_ns, node.asked_ns, node.has_closed = new.checked_ns, 0, False
         node.note_round_trip(new.round_trip_ns, now_ns())
