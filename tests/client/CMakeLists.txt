@@ -23,6 +23,8 @@ tenure_test(net/test_url PURE LIBS tenure-net)
 tenure_test(rpc/test_channel_state PURE LIBS tenure-client)
 tenure_test(rpc/test_derive PURE LIBS tenure-derive golden)
 tenure_test(rpc/test_dials LIBS tenure-client LABELS threads)
+# Under a sanitizer its 100 threads take all processors, which would starve another test's node.
+set_tests_properties(client/test_dials PROPERTIES RUN_SERIAL TRUE)
 tenure_test(rpc/test_permit_call SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_pipeline SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_process PURE LIBS tenure-client)
