@@ -29,6 +29,8 @@ class Network:
         self.state, self.login_ms = "up", 4
         self.load_ms = 0  # by which each open attempt slows a new one
         self.stall_ms = 0  # for which a login hangs before its round trips
+        self.hello_ms = 0  # the part of that time in which a busy node holds its last reply back
+        self.has_proxy = False
         self.begun, self.logins, self.open, self.open_max = [], 0, 0, 0
         self.client = aio.Client(f"tenure://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"
                                  f"?token_file={token_file}", deadline_ms=60_000)
@@ -41,7 +43,7 @@ class Network:
     def busiest_second(self):
         return max(sum(0 <= other - ms < 1000 for other in self.begun) for ms in self.begun)
 
-    def attempt(self, nodes, address):
+    def attempt(self, remote, address):
         state = self.state
         self.begun.append(self._world.ms)
         if state == "refusing":
@@ -60,11 +62,13 @@ class Network:
         if state == "denying":
             return DeniedError("wrong token", status="DENIED")
         self.logins += 1
+        distance = remote.pace.distance
+        distance.note_path(0 if self.has_proxy else self.login_ms * 10**6 // 3)
+        distance.note_reply((login_ms // 3 + self.hello_ms) * 10**6, now_ns())
         node = Node(address)
-        node.note_round_trip(login_ms * 10**6 // 3, now_ns())
         node.leaderless_ns = now_ns() if state == "leaderless" else 0
         connection = Connection(open_socket(self._world.node.socket_path.encode()), TASKS)
-        return connection, nodes.meet(node, address.host.port)
+        return connection, remote.nodes.meet(node, address.host.port)
 
 
 @pytest.fixture
@@ -72,7 +76,7 @@ def network(world, tmp_path, monkeypatch):
     (tmp_path / "token").write_text("tenure_" + "5e" * 32)
     made = Network(world, tmp_path / "token")
     monkeypatch.setattr(Remote, "_context", lambda *_: object())
-    monkeypatch.setattr(Remote, "_attempt", lambda own, *rest: made.attempt(own.nodes, rest[-1]))
+    monkeypatch.setattr(Remote, "_attempt", lambda own, *rest: made.attempt(own, rest[-1]))
     yield made
     world.loop.run_until_complete(world.end())
     world.loop.run_until_complete(made.client.close())
@@ -133,7 +137,9 @@ async def test_a_lasting_crowd_gains_connections_slowly_once_it_has_plenty(world
     await asyncio.gather(*calls)
 
 
-async def test_a_distant_node_gets_many_handshakes_at_once(world, network):
+@pytest.mark.parametrize("has_proxy", [False, True])
+async def test_a_distant_node_gets_many_handshakes_at_once(world, network, has_proxy):
+    network.has_proxy = has_proxy
     network.login_ms, world.node.fault = 300, lambda _: 100
     await asyncio.gather(*network.crowd(200))
     assert world.ms <= 1100  # as if all dialled at once
@@ -142,10 +148,18 @@ async def test_a_distant_node_gets_many_handshakes_at_once(world, network):
 async def test_a_client_notices_that_its_node_has_become_distant(world, network):
     await asyncio.gather(*network.crowd(20))
     await network.client.close()
-    await world.at(2500)
     network.login_ms, world.node.fault = 300, lambda _: 1000
     network.crowd(100)
-    await world.at(2500 + 700)
+    await world.at(700)
+    assert network.open_max >= 64
+
+
+async def test_behind_a_proxy_a_client_notices_that_within_seconds(world, network):
+    network.has_proxy = True
+    await warm_up(network)
+    network.login_ms, world.node.fault = 300, lambda _: 5000
+    network.crowd(128)
+    await world.at(5000)
     assert network.open_max >= 64
 
 
@@ -153,6 +167,15 @@ async def test_logins_that_an_outage_has_held_up_do_not_make_a_node_distant(worl
     await warm_up(network)
     network.stall_ms, world.node.fault = 450, lambda _: 5000
     await asyncio.gather(*network.crowd(100))
+    assert network.open_max <= 4
+
+
+async def test_slow_replies_after_a_long_silence_do_not_make_a_node_distant(world, network):
+    await warm_up(network)
+    await world.at(30_000)
+    network.stall_ms, network.hello_ms, world.node.fault = 300, 100, lambda _: 5000
+    network.crowd(100)
+    await world.at(30_000 + 2000)
     assert network.open_max <= 4
 
 

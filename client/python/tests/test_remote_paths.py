@@ -232,17 +232,14 @@ def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):
     assert Client(url_of(served, "%s:%d" % link(delay_s=1.1).place), deadline_ms=60_000).hello()
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_the_quickest_reply_shows_the_distance_of_a_node(served, link):
+def test_the_kernel_measures_the_way_to_a_proxy_and_replies_the_way_to_the_node(served, link):
     with Client(url_of(served, "%s:%d" % link(delay_s=0.3).place), deadline_ms=60_000) as client:
         client.hello()
-        node = client._core._pool.remote.nodes.chosen
-        assert node.round_trip_ns >= 300 * 10**6
-        node.round_trip_ns = 60 * 10**9  # as after a request that an outage has held up
-        client.hello()
-        assert 300 * 10**6 <= node.round_trip_ns < 60 * 10**9
+        distance = client._core._pool.remote.pace.distance
+        assert 0 < distance._paths_ns[0] < 300 * 10**6 <= distance.round_trip_ns()
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_fork_waits_for_a_step_of_a_handshake_in_another_thread(served, monkeypatch):
     make, inside, has_begun = TlsStream.__init__, threading.Lock(), threading.Event()
 

@@ -7,7 +7,8 @@
     connection  requests to a socket, and replies to their calls; ``pool`` keeps the idle ones
     remote      what the network port adds: ``tls``, ``channels``, and ``dial`` among ``nodes``;
                 ``borrowers`` lets few callers dial at a time, and ``pace`` only one in an outage;
-                ``handshakes`` keeps those that a caller leaves unfinished for the next
+                ``handshakes`` keeps those that a caller leaves unfinished for the next, and
+                ``distance`` tells how far away the node is
 
 They wait only through a ``runtime``, which is ``threads`` or ``tasks``.
 """

@@ -22,7 +22,6 @@ SILENCE_NS = 2000 * NS_PER_MS
 """How long a node may take to answer ``hello``, beyond the round trip."""
 
 _RESTART_NS = 2500 * NS_PER_MS  # for a node to restart and to let its clients in again
-_ROUND_TRIP_AGE_NS = 2000 * NS_PER_MS  # for which the shortest one counts. A route may change.
 _LOOKUP_PAUSE_NS = 500 * NS_PER_MS  # between the starts of two lookups of one name
 
 # The first lookup would import this codec, which a fork can interrupt and an exit can prevent.
@@ -53,16 +52,7 @@ class Node:
         """The client has failed over, and gives up the requests that this node has."""
         self.has_closed = False
         """It has ended a connection since the last login."""
-        self.round_trip_ns = 0
-        """The shortest wait for one of its recent replies. Load and outages only lengthen a wait,
-        so the shortest shows how distant the node is."""
-        self._measured_ns = 0
         self._last_asked_ns = 0
-
-    def note_round_trip(self, length_ns: int, at_ns: int) -> None:
-        """The node has answered a request after so long."""
-        if length_ns <= self.round_trip_ns or at_ns >= self._measured_ns + _ROUND_TRIP_AGE_NS:
-            self.round_trip_ns, self._measured_ns = length_ns, at_ns
 
     def is_silent(self) -> bool:
         """True if the node has owed an answer for too long."""
@@ -158,7 +148,6 @@ class Nodes:
         if node is None or node.is_left or node.is_silent():
             node = self._known[new.address, node_id] = new
         node.checked_ns, node.asked_ns, node.has_closed = new.checked_ns, 0, False
-        node.note_round_trip(new.round_trip_ns, now_ns())
         node.leaderless_ns = new.leaderless_ns and (node.leaderless_ns or new.leaderless_ns)
         return node
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure._internal.rpc.call import PAUSE_NS_MAX, retryable
+from tenure._internal.rpc.distance import Distance
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure.errors import TenureError, UnavailableError
 
@@ -31,6 +32,7 @@ class Pace:
 
     def __init__(self, nodes: Nodes) -> None:
         self.nodes = nodes
+        self.distance = Distance()
         self.searcher: Turn | None = None
         self.answered_ns = 0
         """When a dial has last been answered."""
@@ -54,10 +56,11 @@ class Pace:
 
         Only as much of the wait counts as the node's distance explains. The rest is due to load or
         to an outage, after which dozens of handshakes at once would all end late."""
-        node, waits_ns = self.nodes.chosen, sorted(self.nodes.waits_ns.copy())
-        if node is None or self.is_in_doubt() or not waits_ns:
+        waits_ns = sorted(self.nodes.waits_ns.copy())
+        if self.is_in_doubt() or not waits_ns:
             return 0
-        wait_ns = min(waits_ns[(len(waits_ns) - 1) // 2], _LOGIN_ROUND_TRIPS * node.round_trip_ns)
+        distance_ns = _LOGIN_ROUND_TRIPS * self.distance.round_trip_ns()
+        wait_ns = min(waits_ns[(len(waits_ns) - 1) // 2], distance_ns)
         return wait_ns**3 // (_NEAR_NS**2 * max(self.nodes.login_ns, wait_ns, 1))
 
     def error(self) -> TenureError:
