@@ -1,6 +1,7 @@
-"""The command says what it has killed, and reports no re-establishment of a lost lease."""
+"""The command says what it has killed, and names the real cause of a loss or a refusal."""
 import os
 import pathlib
+import re
 import signal
 import subprocess
 
@@ -33,9 +34,16 @@ def case_background_job_of_run():
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
         node.stop()
-        done = subprocess.run(run_line(node, ["sh", "-c", "sleep 1000 &"]), capture_output=True,
-                              text=True, timeout=60, check=False)
-        check(done.returncode == 0 and done.stderr.count("`setsid`") == 1, f"{done}")
+
+        def run_script(script):
+            return subprocess.run(run_line(node, ["sh", "-c", script]), capture_output=True,
+                                  text=True, timeout=60, check=True)
+        said = run_script("sleep 1000 &").stderr
+        advice = re.findall("start it with `(setsid .*JOB.*)`", said)
+        check(len(advice) == 1, said)
+        done = run_script(advice[0].replace("JOB", "sleep 1000 >/dev/null 2>&1 & echo $!; :"))
+        check(name_of(int(done.stdout)) and "setsid" not in done.stderr, f"as advised: {done}")
+        os.kill(int(done.stdout), signal.SIGKILL)
 
 
 def case_dev_kills_a_stuck_node(tmp_path):
