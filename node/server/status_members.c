@@ -80,6 +80,9 @@ static void add_format_held(const struct status_sources *sources, const struct m
 static bool is_only_rumoured(const struct swim_member *known);
 static void add_causes(const struct status_sources *sources, const struct member_list *list,
                        struct fields *out);
+static void add_addresses_down(const struct member_list *list, const struct dispatch_health *health,
+                               struct fields *out);
+static bool has_namesake(const struct member_list *list, const struct members_row *row);
 static void add_names(const char *field, const char *names, struct fields *out);
 static void add_refusal(const struct status_sources *sources, const struct member_list *list,
                         struct fields *out);
@@ -236,6 +239,42 @@ static void add_causes(const struct status_sources *sources, const struct member
     add_names("names_cannot_connect", unanswered, out);
     add_names("names_wall_clocks", wall_clocks, out);
     fields_add_u64(out, "voters_incomplete", incomplete);
+    add_addresses_down(list, &health, out);
+}
+
+/* Adds the addresses of the voters that are down, if a name does not tell one of them from another
+ * member. */
+static void add_addresses_down(const struct member_list *list, const struct dispatch_health *health,
+                               struct fields *out)
+{
+    char addresses[NAMES_LEN] = "";
+    bool is_ambiguous = false;
+    for (unsigned i = 0; i < list->count; i++) {
+        const struct members_row *row = &list->rows[i];
+        if (row->configured && row->about != NULL &&
+            cause_of(list, row, health) == CAUSE_VOTER_DOWN) {
+            size_t len = strlen(addresses);
+            (void)snprintf(addresses + len, sizeof addresses - len, "%s%s", len > 0 ? ", " : "",
+                           row->about->address);
+            is_ambiguous = is_ambiguous || has_namesake(list, row);
+        }
+    }
+    add_names("addresses_voters_down", is_ambiguous ? addresses : "", out);
+}
+
+/* Returns true if a member at another address has the same name, as the default name is on hosts
+ * that were cloned from one template. */
+static bool has_namesake(const struct member_list *list, const struct members_row *row)
+{
+    for (unsigned i = 0; i < list->count; i++) {
+        const struct members_row *other = &list->rows[i];
+        if (other->configured && other->about != NULL && other->about->name[0] != '\0' &&
+            strcmp(other->about->name, row->about->name) == 0 &&
+            strcmp(other->about->address, row->about->address) != 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Names the voters and standbys whose option `format_max` holds the format down, and what that

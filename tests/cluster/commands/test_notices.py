@@ -9,6 +9,8 @@ import pytest
 
 from harness import Cluster, check, wait_until
 from held_commands import WAITS, Held, name_of, run
+from node_reports import findings
+from rolling_restarts import await_redundant
 from run_command import run_line
 from waiting_claims import waiting
 
@@ -70,3 +72,19 @@ def case_lost_lease_is_not_called_reestablished():
             held.process.terminate()
             said = held.process.stderr.read()
         check("LOST" in said and "REESTABLISHED" not in said, said)
+
+
+def case_doctor_tells_namesakes_apart():
+    """Nodes with one host name and one port have the same default name."""
+    with Cluster(3, ready=False) as cluster:
+        for node in cluster.nodes:
+            node.host, node.port = f"127.0.0.{node.number}", cluster.nodes[0].port
+        cluster.start()
+        leader = cluster.leader()
+        await_redundant(leader)
+        down = next(node for node in cluster.nodes if node is not leader)
+        down.kill()
+        name = wait_until(lambda: leader.status().get("names_voters_down"), "the voter is missed")
+        check(down.host not in name, f"programs read this field, and it has become {name}")
+        advice = f"Start {name} (at {down.address}), or repair"
+        wait_until(lambda: advice in str(findings(cluster, leader)), "doctor gives the address")
