@@ -10,6 +10,7 @@ import pytest
 from harness import Cluster, check, wait_until
 from held_commands import WAITS, Held, name_of, run
 from node_reports import findings
+from old_disks import remove
 from rolling_restarts import await_redundant
 from run_command import run_line
 from waiting_claims import waiting
@@ -88,3 +89,25 @@ def case_doctor_tells_namesakes_apart():
         check(down.host not in name, f"programs read this field, and it has become {name}")
         advice = f"Start {name} (at {down.address}), or repair"
         wait_until(lambda: advice in str(findings(cluster, leader)), "doctor gives the address")
+
+
+def case_removed_leader_says_so():
+    """A call is under way when the node learns of its removal."""
+    with Cluster(4) as cluster:
+        old = cluster.leader()
+        await_redundant(old)
+        remove(cluster, old)
+        others = cluster.up()
+        for node in others:
+            node.pause()
+        old.start()
+        wait_until(old.status, "the old node answers")
+        with old.api(60) as api:
+            api.send("take", key="k", owner="a", ttl_ms=1000, deadline_ms=60_000)
+            wait_until(old.status, "it has read the call")
+            for node in others:
+                node.resume()
+            error = str(api.receive()[1].error)
+        check("has removed this node" in error, error)
+        old.process.wait(60)
+        old.process = None
