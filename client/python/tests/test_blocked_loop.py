@@ -9,6 +9,7 @@ import tenure
 import tenure.aio
 from keeper_bed import wait_for
 from tenure._internal.rpc import blocked_loop
+from tenure.sandbox import MemoryBackend, Pool
 
 TTL_MS = 60_000
 
@@ -68,3 +69,19 @@ def test_a_free_lock_and_a_wait_of_the_asyncio_client_are_not(node, client, spac
 
     asyncio.run(main())
     assert advice() == []
+
+
+def test_an_acquire_of_the_blocking_pool_is_logged_once(node, space, advice, caplog):
+    def turn(pool):
+        with pool.turn("alice"):
+            pass
+
+    async def main(pool):
+        await asyncio.to_thread(turn, pool)
+        assert "AsyncPool" not in caplog.text
+        turn(pool)
+        turn(pool)
+
+    with Pool(MemoryBackend(), socket_path=node.socket_path, namespace=space) as pool:
+        asyncio.run(main(pool))
+    assert caplog.text.count("AsyncPool") == 1 and advice() == []
