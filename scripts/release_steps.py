@@ -8,10 +8,12 @@ A step cannot run if the machine lacks what it needs. TENURE_DEERFLOW names a ch
 The last line is `N passed, N failed, N skipped`; the exit code is 0 only if all steps have passed.
 """
 import argparse
+import contextlib
 import dataclasses
 import os
 import pathlib
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -75,6 +77,8 @@ def all_steps() -> list[Step]:
           for name in ("glibcs", "kernel", "service", "twice")),
         Step("package/dockerfile", "scripts/check --long package/release_dockerfile",
              (root, engine)),
+        Step("package/contents", "scripts/check --long package/contents", (root,)),
+        Step("package/debian", "scripts/check --long package/debian", (root, engine)),
         Step("compat/formats", "tests/strict tests/compat", (root,), debug),
         Step("compat/releases", "tests/strict tests/compat --rounds long", (root,), debug),
         Step("python", "tests/python/matrix --tags release", (), debug),
@@ -132,12 +136,26 @@ class Results:
         return result
 
 
+@contextlib.contextmanager
+def deferred_interrupt() -> Iterator[None]:
+    """Raises KeyboardInterrupt only at the end of the block. Ctrl-C reaches the step too, and
+    `subprocess` would kill it 0.25 s later, while it is still stopping its nodes."""
+    received: list[int] = []
+    handler = signal.signal(signal.SIGINT, lambda number, _: received.append(number))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, handler)
+    if received:
+        raise KeyboardInterrupt
+
+
 def run_command(command: str, log: pathlib.Path) -> str:
     """No step inherits TENURE_BUILD, or it could check another tree's programs."""
     print(f"   its output goes to {log.relative_to(ROOT)}", flush=True)
     environment = {name: value for name, value in os.environ.items() if name != "TENURE_BUILD"}
     began_s = time.monotonic()
-    with log.open("wb") as output:
+    with log.open("wb") as output, deferred_interrupt():
         code = subprocess.call(["bash", "-c", command], cwd=ROOT, env=environment, stdout=output,
                                stdin=subprocess.DEVNULL, stderr=subprocess.STDOUT)
     tail = log.read_text("utf-8", "replace").splitlines()[-TAIL_LINES:] or [""]

@@ -2,6 +2,7 @@
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 import sys
 
@@ -10,14 +11,18 @@ import pytest
 pytestmark = [pytest.mark.pure, pytest.mark.quick]
 ROOT = pathlib.Path(__file__).parents[2]
 PROGRAM = """
-import sys
+import os, signal, sys
 from release_steps import Step, main
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
+os.environ["TENURE_BUILD"] = "/of/another/tree"
 sys.exit(main([
-    Step("one", "echo one >>build/ran"),
+    Step("one", "echo one $TENURE_BUILD >>build/ran"),
     Step("group/two", "echo two >>build/ran; [ ! -e build/broken ]"),
-    Step("group/three", "echo three >>build/ran"),
+    Step("group/three", "[ ! -e build/ctrl-c ] || { kill -INT $PPID; sleep 0.6; }; "
+                        "echo three >>build/ran"),
     Step("lacking", "echo lacking >>build/ran", [lambda: "needs a moon"]),
     Step("declining", "echo 'skipped: no sun'; exit 77"),
+    Step("unbuilt", "echo unbuilt >>build/ran", build=("dev", "all")),  # scripts/setup is missing
 ]))
 """
 
@@ -68,8 +73,10 @@ def test_it_goes_on_where_it_stopped_for_the_same_commit(checkout):
 
 def test_a_step_that_cannot_run_is_named_and_fails_the_command(checkout):
     assert checkout.run() == (1, ["one", "two", "three"])
+    assert checkout.lines[-1] == "3 passed, 1 failed, 2 skipped"
+    assert checkout.run("one", "lacking", "declining") == (1, ["one"])
     assert checkout.lines[-3:] == ["lacking skipped: needs a moon", "declining skipped: no sun",
-                                   "3 passed, 0 failed, 2 skipped"]
+                                   "1 passed, 0 failed, 2 skipped"]
 
 
 def test_a_pass_with_uncommitted_changes_does_not_count_for_the_commit(checkout):
@@ -77,6 +84,14 @@ def test_a_pass_with_uncommitted_changes_does_not_count_for_the_commit(checkout)
     assert checkout.run("group") == (0, ["two", "three"])
     (checkout.path / "change").unlink()
     assert checkout.run("group") == (0, ["two", "three"])
+
+
+def test_an_interrupted_step_cleans_up_and_has_no_result(checkout):
+    checkout.run("group")
+    (checkout.path / "build/ctrl-c").touch()
+    assert checkout.run("group/three", "lacking") == (-signal.SIGINT, ["three"])
+    (checkout.path / "build/ctrl-c").unlink()
+    assert checkout.run("group") == (0, ["three"])
 
 
 def test_a_list_or_an_unknown_name_runs_nothing(checkout):
@@ -87,11 +102,11 @@ def test_a_list_or_an_unknown_name_runs_nothing(checkout):
                                                                  ["group/two", "not"]]
 
 
-def test_each_long_case_of_the_release_and_mode_of_the_simulator_is_a_step():
+def test_each_long_case_of_the_packages_and_mode_of_the_simulator_is_a_step():
     program = "import release_steps as it; print(*(step.command for step in it.all_steps()))"
     commands = subprocess.check_output([sys.executable, "-B", "-c", program], text=True,
                                        cwd=ROOT / "scripts")
-    cases = re.findall(r"long_only\n(?:@.*\n)*def case_(release_\w+)",
+    cases = re.findall(r"long_only\n(?:@.*\n)*def case_(\w+)",
                        "".join(path.read_text("utf-8") for path in ROOT.glob("tests/package/*.py")))
     modes = re.findall(r"^#     ([a-z]+)  ", (ROOT / "tests/sim/run").read_text("utf-8"), re.M)
     wanted = [*(f"package/{case}" for case in cases),
