@@ -239,6 +239,12 @@ def test_the_kernel_measures_the_way_to_a_proxy_and_replies_the_way_to_the_node(
         assert 0 < distance._paths_ns[0] < 300 * 10**6 <= distance.round_trip_ns()
 
 
+def test_a_client_connects_where_the_kernel_refuses_to_measure(served, monkeypatch):
+    monkeypatch.setattr(socket, "TCP_INFO", 9999, raising=False)
+    with Client(served.url(token_file=served.token), deadline_ms=60_000) as client:
+        assert client.hello()
+
+
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_fork_waits_for_a_step_of_a_handshake_in_another_thread(served, monkeypatch):
     make, inside, has_begun = TlsStream.__init__, threading.Lock(), threading.Event()

@@ -22,7 +22,7 @@ from tenure.errors import DeniedError, IncompatibleError, TenureError, Unavailab
 
 _OURS = frozenset(
     (__name__, socket.__name__, "ssl")
-    + tuple(f"{__package__}.{name}" for name in ("connection", "login", "remote", "tls"))
+    + tuple(f"{__package__}.{one}" for one in ("connection", "distance", "login", "remote", "tls"))
 )
 _OPERATIONS = ("__init__", "setblocking", "connect", "send", "recv", "shutdown")
 _NO_DESCRIPTOR = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
