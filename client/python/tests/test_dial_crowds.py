@@ -179,6 +179,33 @@ async def test_slow_replies_after_a_long_silence_do_not_make_a_node_distant(worl
     assert network.open_max <= 4
 
 
+async def fall_silent(world, network, has_searched):
+    """Returns the client's nodes, of which the chosen one has owed an answer for long."""
+    await warm_up(network)
+    nodes = network.client._pool.remote.nodes
+    nodes.chosen.ask()
+    await world.at(3000)
+    if has_searched:
+        nodes.failed_ns = now_ns()
+    return nodes
+
+
+@pytest.mark.parametrize("has_searched", [False, True])
+async def test_a_login_that_ends_a_silence_joins_or_leaves_the_others(world, network, has_searched):
+    nodes = await fall_silent(world, network, has_searched)
+    silent = nodes.chosen
+    await network.client.hello()
+    # If it did neither, the next failover would miss them.
+    assert (silent.is_left, nodes.chosen is silent) == (has_searched, not has_searched)
+
+
+async def test_the_chosen_node_will_do_if_it_ends_a_silence_without_a_leader(world, network):
+    await fall_silent(world, network, True)
+    network.state = "leaderless"
+    await network.client.hello()
+    assert len(network.begun) == 1
+
+
 async def test_a_slow_program_does_not_take_its_node_for_a_distant_one(world, network):
     def attempt_slowly(*arguments):
         world.now_ns += 50 * 10**6  # Other threads have the processor.

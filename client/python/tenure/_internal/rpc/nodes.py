@@ -142,10 +142,14 @@ class Nodes:
         self._known: weakref.WeakValueDictionary[object, Node] = weakref.WeakValueDictionary()
 
     def meet(self, new: Node, node_id: object) -> Node:
-        """For a connection that has logged in: the node that all connections to it share. It does
-        not join silent ones, since their path may be dead, and it would be given up with them."""
+        """For a connection that has logged in: the node that all connections to it share. One that
+        has found a leader replaces those whose silence has begun a search: their path may be dead.
+        """
         node = self._known.get((new.address, node_id))
-        if node is None or node.is_left or node.is_silent():
+        if node is not None and not (node.is_left or new.leaderless_ns):
+            if 0 < node.asked_ns <= self.failed_ns - SILENCE_NS:
+                self.leave(node)
+        if node is None or node.is_left:
             node = self._known[new.address, node_id] = new
         node.checked_ns, node.asked_ns, node.has_closed = new.checked_ns, 0, False
         node.leaderless_ns = new.leaderless_ns and (node.leaderless_ns or new.leaderless_ns)
