@@ -9,6 +9,7 @@ import pytest
 from fake_node import packed
 from tenure import UnavailableError, UnknownError, aio
 from tenure._internal.protocol.reader import BrokenReply, Reader
+from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.pipeline import BATCH_MAX, IN_FLIGHT_MAX
 from test_aio import until
 from test_client_cost import profile
@@ -182,6 +183,24 @@ def test_another_loop_closes_the_connection_of_a_stopped_loop_before_it_asks(fak
         assert first.run_until_complete(lone)
         with pytest.raises(UnknownError):
             first.run_until_complete(other)
+        first.run_until_complete(client.close())
+
+
+def test_a_hang_up_that_the_kernel_refuses_fails_no_call_of_another_loop(fake, monkeypatch):
+    async def give_up():
+        others = [await node.start(client, key) for key in ("held-lone", "held-other")]
+        with pytest.raises(UnknownError):
+            await (await node.start(client, "held", deadline_ms=500))
+        return others
+
+    node, client = Held(fake), aio.Client(fake.path, owner="me", deadline_ms=LONG_MS)
+    with contextlib.closing(asyncio.new_event_loop()) as first, socket.socket() as unconnected:
+        others = first.run_until_complete(give_up())
+        monkeypatch.setattr(Driver, "_unanswered_socket", lambda _: unconnected)
+        assert asyncio.run(client.renew("held", ttl_ms=TTL_MS)).key == "held"
+        for key in ("held", "held-lone", "held-other"):
+            node.grant(key)
+        first.run_until_complete(asyncio.wait(others))
         first.run_until_complete(client.close())
 
 
