@@ -82,16 +82,17 @@ enum status api_socket_check(const struct api_socket_config *config, char *out_w
         st = is_missing(place.directory_path) ? check_parent(&place, out_why)
                                               : open_directory(&socket, &place, out_why);
     }
+    if (st == STATUS_OK && place.directory >= 0 &&
+        faccessat(AT_FDCWD, place.directory_path, W_OK | X_OK, AT_EACCESS) != 0) {
+        bool group_may = errno == EACCES && (place.about.st_mode & S_IWGRP) != 0;
+        st = refuse_socket_path(out_why, group_may ? STATUS_DENIED : STATUS_IO, socket.path,
+                                strerror(errno));
+    }
     if (st == STATUS_OK) {
         st = check_group(&socket, &place, out_why);
     }
     if (place.directory < 0) {
         return st;
-    }
-    if (st == STATUS_OK &&
-        faccessat(AT_FDCWD, place.directory_path, W_OK | X_OK, AT_EACCESS) != 0) {
-        st = refuse_socket_path(out_why, errno == EACCES ? STATUS_DENIED : STATUS_IO, socket.path,
-                                strerror(errno));
     }
     if (st == STATUS_OK) {
         st = check_place(socket.path, &place, false, out_why);

@@ -60,8 +60,8 @@ NODISCARD enum status api_socket_bind(const struct api_socket_config *config,
                                       struct api_socket *out_socket, char *out_why);
 
 /* Reports the errors that api_socket_bind() would report, without changing any file. Returns
- * STATUS_IN_USE only if nothing else is wrong. Returns STATUS_DENIED in place of STATUS_IO if this
- * process may not write to the directory or give the socket its group. */
+ * STATUS_IN_USE only if nothing else is wrong. Returns STATUS_DENIED in place of STATUS_IO if only
+ * a process with another group could write to the directory, or give the socket its group. */
 NODISCARD enum status api_socket_check(const struct api_socket_config *config, char *out_why);
 
 /* Checks that the path still leads to this socket, and binds a new socket there if it does not.

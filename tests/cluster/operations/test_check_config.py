@@ -164,6 +164,7 @@ def case_groups_of_the_service():
         os.mkdir(shared)
         os.chown(shared, 0, CLIENTS)
         os.chmod(shared, 0o775)
+        os.mkdir(roots := os.path.join(cluster.folder, "roots"), 0o755)
         node.options = ["--socket-group", str(CLIENTS), "--redis", f"{shared}/redis.sock"]
         cluster.found()
         code, text = run_with(node, CHECK, prefix=shell)
@@ -172,6 +173,7 @@ def case_groups_of_the_service():
         code, text = run_with(node, CHECK)
         check(code == 0 and "not_checked" not in text, f"with the group: exit {code}: {text}")
         for options, prefix in ((["--socket-group", "root"], None),
+                                (["--socket", f"{roots}/api.sock"], shell),
                                 (["--socket", f"{shared}/no/such/api.sock"], shell)):
             code, text = run_with(node, [*options, *CHECK], prefix=prefix)
             check(code == 2, f"{options} is no matter of the node's groups: exit {code}: {text}")
