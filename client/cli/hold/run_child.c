@@ -4,7 +4,8 @@
  * The lease may be released only when no process acts under it any more. So this process adopts the
  * command's orphans, and continues until the command's group is empty. Processes left in the group
  * after the command has exited get some time to finish, as the last stage of a pipeline needs, and
- * are then killed, with a line on standard error. */
+ * are then killed, with a line on standard error. An adopted process that has left the group gets
+ * such a line too, and runs on. */
 #include "client/cli/hold/run_child.h"
 
 #include <poll.h>
@@ -25,6 +26,9 @@
 /* The longest time between two checks of the lease's deadline. Polling is needed because a renewal
  * sends no event, and a teardown marker sends none at all. */
 #define LOOK_MS_MAX 500u
+/* How long adopted processes get to exit before they are reported. The watchdog of an inner `hold`
+ * that was killed needs a moment to end its own command. */
+#define ESCAPE_MS 100u
 
 struct child_run {
     const struct run_plan *plan;
@@ -48,6 +52,8 @@ static void pass_signal(struct child_run *run, int number);
 static void collect(struct child_run *run);
 static int look_interval_ms(const struct child_run *run);
 static void look_at_lease(struct child_run *run);
+static bool has_children(void);
+static void report_escape(void);
 
 uint64_t ahead_ns_of(uint64_t ttl_ms)
 {
@@ -58,6 +64,7 @@ uint64_t ahead_ns_of(uint64_t ttl_ms)
 enum exit_code run_child(const struct run_plan *plan, int *out_code)
 {
     struct child_run run = {.plan = plan, .watchdog = {.control_fd = -1}};
+    bool had_children = has_children(); /* they could not be told from the command's orphans */
     if (!child_open(&run.child, plan->argv, signal_group, &run.watchdog) ||
         !child_fork(&run.child, NULL) || !launch(&run)) {
         complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
@@ -68,6 +75,9 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     }
     run.lost = watchdog_end(&run.watchdog) || run.lost;
     child_close(&run.child);
+    if (!had_children) {
+        report_escape();
+    }
     if (run.lost) {
         return EXIT_CODE_LOST;
     }
@@ -222,5 +232,30 @@ static void look_at_lease(struct child_run *run)
     } else if (until_ns != run->until_ns) {
         run->until_ns = until_ns;
         watchdog_extend(&run->watchdog, until_ns);
+    }
+}
+
+/* --- its end ---------------------------------------------------------------------------------- */
+
+/* Reaps the children that have exited, and returns true if one still runs. */
+static bool has_children(void)
+{
+    pid_t pid = 0;
+    while ((pid = waitpid(-1, NULL, WNOHANG)) > 0) {
+    }
+    return pid == 0;
+}
+
+/* Once the group is empty and the watchdog has ended, any child is an orphan of the command. */
+static void report_escape(void)
+{
+    for (unsigned ms = 0; has_children(); ms++) {
+        if (ms == ESCAPE_MS) {
+            complain("a process has left the command's process group, and runs on without the "
+                     "lease",
+                     NULL);
+            return;
+        }
+        (void)poll(NULL, 0, 1);
     }
 }

@@ -8,6 +8,7 @@
 #include "client/cli/hold/watchdog.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <string.h>
@@ -143,6 +144,11 @@ __attribute__((noreturn)) static void run(int control_fd, const struct watchdog_
     }
     while (wait(NULL) > 0) { /* also reaps the child of pin(): no more signals go to the group */
     }
+    if (watch.control_fd < 0 && watch.acted) { /* last, since a full pipe would block it */
+        static const char line[] =
+            "tenure: LOST: `tenure` was killed, so its watchdog has stopped the command\n";
+        (void)!write(STDERR_FILENO, line, sizeof line - 1);
+    }
     _exit(watch.acted ? VERDICT_ACTED : VERDICT_IDLE);
 }
 
@@ -178,11 +184,14 @@ static bool pin(pid_t group)
 }
 
 /* Closes the inherited descriptors, which could keep a pipe's reader from seeing its end, and opens
- * the timer and the pidfd. Returns false on failure. */
+ * the timer and the pidfd. Standard error stays, for the last line of a watchdog whose parent has
+ * died. Returns false on failure. */
 static bool open_files(struct watchdog_state *watch)
 {
     watch->control_fd = dup2(watch->control_fd, 0);
-    closefrom(1); /* unlike close_range, this works before Linux 5.9 */
+    (void)close(STDOUT_FILENO);
+    (void)fcntl(STDERR_FILENO, F_SETFD, FD_CLOEXEC);
+    closefrom(STDERR_FILENO + 1); /* unlike close_range, this works before Linux 5.9 */
     watch->timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
     watch->leader_fd = pidfd_open(watch->plan.group, 0);
     return watch->control_fd >= 0 && watch->timer_fd >= 0;

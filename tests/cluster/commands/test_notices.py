@@ -30,7 +30,33 @@ def case_background_job(verb):
         code, out, err = run(cluster, node, "k", "--", "sh", "-c", script, verb=verb)
         check(name_of(int(out)), "the job with a session of its own was killed")
         os.kill(int(out), signal.SIGKILL)
-        check(code == 0 and len(err.splitlines()) == 1, f"with setsid: exit {code}: {err}")
+        check(code == 0 and len(err.splitlines()) == 2 and "runs on without the lease" in err,
+              f"with setsid: exit {code}: {err}")
+
+        code, out, err = run(cluster, node, "k", "--", "setsid", "-w", "true", verb=verb)
+        check(code == 0 and len(err.splitlines()) == 1, f"with no job left: exit {code}: {err}")
+
+
+def case_inherited_child_is_no_job():
+    with Cluster(1) as cluster:
+        script = 'sleep 1000 >/dev/null 2>&1 & echo $!; exec "$0" hold --socket "$1" k -- true'
+        done = subprocess.run(
+            ["sh", "-c", script, cluster.program("tenure"), cluster.nodes[0].socket_path],
+            capture_output=True, text=True, timeout=60, check=False)
+        os.kill(int(done.stdout), signal.SIGKILL)
+        check(done.returncode == 0 and len(done.stderr.splitlines()) == 1, f"{done}")
+
+
+def case_watchdog_of_a_killed_hold():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        with Held(cluster, node, "k", "--ttl", "10m", *WAITS) as held:
+            check(held.line().startswith("in "), "the command did not run")
+            held.process.kill()
+            held.process.wait()
+            cluster.cli(node, "take", "k", "--owner", "peer")
+            said = held.process.stderr.read()
+        check(said.count("so its watchdog has stopped the command") == 1, said)
 
 
 def case_background_job_of_run():
