@@ -179,7 +179,8 @@ def case_groups_of_the_service():
             check(code == 2, f"{options} is no matter of the node's groups: exit {code}: {text}")
         node.stop()
         code, text = run_with(node, CHECK, prefix=shell)
-        check(code == 2 and "socket_group" in text, f"beside no node: exit {code}: {text}")
+        check(code == 2 and "socket_refused status=IO" in text and "socket_group" in text,
+              f"beside no node: exit {code}: {text}")
 
 
 def case_node_out_of_sight():
