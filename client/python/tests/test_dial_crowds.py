@@ -199,6 +199,13 @@ async def test_a_login_that_ends_a_silence_joins_or_leaves_the_others(world, net
     assert (silent.is_left, nodes.chosen is silent) == (has_searched, not has_searched)
 
 
+async def test_a_login_with_a_leader_leaves_silent_connections_that_had_none(world, network):
+    silent = (await fall_silent(world, network, False)).chosen
+    silent.leaderless_ns = silent.asked_ns
+    await network.client.hello()
+    assert silent.is_left
+
+
 async def test_the_chosen_node_will_do_if_it_ends_a_silence_without_a_leader(world, network):
     await fall_silent(world, network, True)
     network.state = "leaderless"

@@ -147,7 +147,8 @@ class Nodes:
         """
         node = self._known.get((new.address, node_id))
         if node is not None and not (node.is_left or new.leaderless_ns):
-            if 0 < node.asked_ns <= self.failed_ns - SILENCE_NS:
+            has_failed = 0 < node.asked_ns <= self.failed_ns - SILENCE_NS
+            if has_failed or (node.leaderless_ns and node.is_silent()):
                 self.leave(node)
         if node is None or node.is_left:
             node = self._known[new.address, node_id] = new
