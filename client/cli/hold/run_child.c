@@ -64,7 +64,8 @@ uint64_t ahead_ns_of(uint64_t ttl_ms)
 enum exit_code run_child(const struct run_plan *plan, int *out_code)
 {
     struct child_run run = {.plan = plan, .watchdog = {.control_fd = -1}};
-    bool had_children = has_children(); /* they could not be told from the command's orphans */
+    /* Earlier children, and all that init adopts, cannot be told from the command's orphans. */
+    bool has_strangers = getpid() == 1 || has_children();
     if (!child_open(&run.child, plan->argv, signal_group, &run.watchdog) ||
         !child_fork(&run.child, NULL) || !launch(&run)) {
         complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
@@ -75,7 +76,7 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     }
     run.lost = watchdog_end(&run.watchdog) || run.lost;
     child_close(&run.child);
-    if (!had_children) {
+    if (!has_strangers) {
         report_escape();
     }
     if (run.lost) {

@@ -58,6 +58,8 @@ static bool open_files(struct watchdog_state *watch);
 static bool step(struct watchdog_state *watch);
 static void read_loss_report(struct watchdog_state *watch);
 static bool obey(struct watchdog_state *watch);
+static void report_parent_death(const struct watchdog_state *watch);
+static bool command_runs(const struct watchdog_state *watch);
 static void look_at_clock(struct watchdog_state *watch);
 static void act(struct watchdog_state *watch, int signal_number);
 
@@ -144,11 +146,6 @@ __attribute__((noreturn)) static void run(int control_fd, const struct watchdog_
     }
     while (wait(NULL) > 0) { /* also reaps the child of pin(): no more signals go to the group */
     }
-    if (watch.control_fd < 0 && watch.acted) { /* last, since a full pipe would block it */
-        static const char line[] =
-            "tenure: LOST: `tenure` was killed, so its watchdog has stopped the command\n";
-        (void)!write(STDERR_FILENO, line, sizeof line - 1);
-    }
     _exit(watch.acted ? VERDICT_ACTED : VERDICT_IDLE);
 }
 
@@ -184,8 +181,8 @@ static bool pin(pid_t group)
 }
 
 /* Closes the inherited descriptors, which could keep a pipe's reader from seeing its end, and opens
- * the timer and the pidfd. Standard error stays, for the last line of a watchdog whose parent has
- * died. Returns false on failure. */
+ * the timer and the pidfd. Standard error stays for as long as the parent has it open too.
+ * Returns false on failure. */
 static bool open_files(struct watchdog_state *watch)
 {
     watch->control_fd = dup2(watch->control_fd, 0);
@@ -256,9 +253,29 @@ static bool obey(struct watchdog_state *watch)
     if (len >= 0 || errno != EAGAIN) {
         (void)close(watch->control_fd);
         watch->control_fd = -1;
+        report_parent_death(watch);
         return !watch->plan.nested;
     }
     return true;
+}
+
+/* Says what will become of a command that runs on, and closes standard error. A child writes the
+ * line, since a full pipe must not hold the watchdog up. */
+static void report_parent_death(const struct watchdog_state *watch)
+{
+    static const char line[] =
+        "tenure: killed; the watchdog will stop the command when its lease ends\n";
+    if (!watch->plan.nested && !watch->acted && command_runs(watch) && fork() == 0) {
+        (void)!write(STDERR_FILENO, line, sizeof line - 1);
+        _exit(0);
+    }
+    (void)close(STDERR_FILENO);
+}
+
+/* Returns true also if the kernel has no pidfd. */
+static bool command_runs(const struct watchdog_state *watch)
+{
+    return poll(&(struct pollfd){.fd = watch->leader_fd, .events = POLLIN}, 1, 0) == 0;
 }
 
 static void look_at_clock(struct watchdog_state *watch)
@@ -282,7 +299,6 @@ static void look_at_clock(struct watchdog_state *watch)
  * exit code reports. */
 static void act(struct watchdog_state *watch, int signal_number)
 {
-    struct pollfd leader = {.fd = watch->leader_fd, .events = POLLIN};
-    watch->acted = watch->acted || poll(&leader, 1, 0) == 0;
+    watch->acted = watch->acted || command_runs(watch);
     (void)kill(-watch->plan.group, signal_number);
 }

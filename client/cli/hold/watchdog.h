@@ -9,9 +9,9 @@
  * It also sends SIGKILL as soon as the cluster shows that the lease is lost (loss_watch.h).
  *
  * The watchdog has its own session, so neither ^Z nor a signal to its parent's group reaches it,
- * and of the command's files it holds only standard error. All signals to the command's group go
- * through it, because only it can be sure that the group id has not been reused: it keeps an
- * unreaped child of its own in that group. */
+ * and it holds none of the command's files for longer than its parent. All signals to the command's
+ * group go through it, because only it can be sure that the group id has not been reused: it keeps
+ * an unreaped child of its own in that group. */
 #ifndef CLIENT_CLI_HOLD_WATCHDOG_H_
 #define CLIENT_CLI_HOLD_WATCHDOG_H_
 

@@ -48,15 +48,14 @@ def case_inherited_child_is_no_job():
 
 
 def case_watchdog_of_a_killed_hold():
-    with Cluster(1) as cluster:
-        node = cluster.nodes[0]
-        with Held(cluster, node, "k", "--ttl", "10m", *WAITS) as held:
-            check(held.line().startswith("in "), "the command did not run")
-            held.process.kill()
-            held.process.wait()
-            cluster.cli(node, "take", "k", "--owner", "peer")
-            said = held.process.stderr.read()
-        check(said.count("so its watchdog has stopped the command") == 1, said)
+    """The command has closed its standard error, whose reader must not wait for the watchdog."""
+    with Cluster(1) as cluster, Held(cluster, cluster.nodes[0], "k", "--ttl", "10m", "--", "sh",
+                                     "-c", "exec 2>&-; echo $$; read -r _") as held:
+        command = int(held.line())
+        held.process.kill()
+        said = held.process.stderr.read()
+        check(name_of(command), "standard error stayed open until the command had ended")
+        check(said.count("the watchdog will stop the command") == 1, said)
 
 
 def case_background_job_of_run():
@@ -111,7 +110,13 @@ def case_doctor_tells_namesakes_apart():
         await_redundant(leader)
         down = next(node for node in cluster.nodes if node is not leader)
         down.kill()
-        name = wait_until(lambda: leader.status().get("names_voters_down"), "the voter is missed")
+
+        def name_once_missed():
+            status = leader.status()
+            is_missed = status.get("addresses_voters_down") == down.address
+            return is_missed and status["names_voters_down"]
+
+        name = wait_until(name_once_missed, "the voter is missed")
         check(down.host not in name, f"programs read this field, and it has become {name}")
         advice = f"Start {name} (at {down.address}), or repair"
         wait_until(lambda: advice in str(findings(cluster, leader)), "doctor gives the address")
