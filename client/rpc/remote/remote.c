@@ -41,6 +41,7 @@
 
 #define WHY_NO_OPENSSL "the process is exiting, and OpenSSL has ended before this call"
 #define WHY_QUEUED     "no answer yet to the connections that other calls are opening"
+#define WHY_LEADERLESS "new connections lead to a node that has no leader"
 #define RULE_DIRECTORY "must have absolute paths, since the working directory cannot be named"
 
 _Static_assert(REMOTE_WHY_LEN == DIAL_WHY_LEN, "a search's reason is kept whole");
@@ -62,8 +63,11 @@ static enum status run_search(struct search *search);
 static void on_search_ended(void *ctx);
 static enum status search_in_turn(struct search *search);
 static enum status search_nodes(struct search *search);
+static bool has_better_node(const struct search *search, const struct remote_conn *found,
+                            uint64_t now_ns);
 static void accept_result(struct search *search, const struct dial_result *result);
 static void report_found(struct remote *remote, const struct remote_conn *conn);
+static void note_led(struct remote *remote, const struct remote_conn *conn);
 static int take_spare(struct remote *remote, enum search_lane lane);
 static uint64_t search_pause_ns(uint64_t trouble_ns);
 static uint64_t jitter_ns(uint64_t pause_ns);
@@ -283,6 +287,9 @@ void remote_note_leader(struct remote *remote, struct remote_link *link, bool ha
     remote_lock(remote);
     if (link->epoch == remote->epoch) {
         set_leaderless(remote, !has_leader);
+        if (has_leader) {
+            note_led(remote, link->conn);
+        }
         remote->target_failed = false;
         remote->silent_epoch = 0;
     }
@@ -441,7 +448,12 @@ static enum status search_nodes(struct search *search)
         pause_wide_searches(remote, dial);
     }
     uint64_t pause_ns = remote->crowded_ns > remote->failed_ns ? SEARCH_PAUSE_NS_MAX : 0;
-    if (st == STATUS_OK) {
+    struct remote_conn *refused = NULL;
+    if (st == STATUS_OK && has_better_node(search, result.conn, now_ns)) {
+        refused = result.conn;
+        st = STATUS_NOT_CONNECTED;
+        memcpy(remote->why, WHY_LEADERLESS, sizeof WHY_LEADERLESS);
+    } else if (st == STATUS_OK) {
         accept_result(search, &result);
     } else if (st != STATUS_DEADLINE || now_ns >= remote->failed_ns + FAILURE_NS + pause_ns) {
         dial_explain(dial, remote->why);
@@ -458,8 +470,24 @@ static enum status search_nodes(struct search *search)
         park_dial(remote, &dial);
     }
     remote_unlock();
+    remote_conn_destroy(refused);
     dial_destroy(dial);
     return st;
+}
+
+/* Returns true if a call should try again and not settle for `found`, which has no leader, because
+ * another of the client's connections has one. A balancer can lead new connections to a node that
+ * is cut off, where a write would end UNKNOWN. Near its deadline a call settles, since some need no
+ * leader. The caller holds the lock. */
+static bool has_better_node(const struct search *search, const struct remote_conn *found,
+                            uint64_t now_ns)
+{
+    const struct remote *remote = search->remote;
+    return !found->has_leader && search->need->takes_idle && remote->led_ns != 0 &&
+           remote->leaderless_ns == 0 && !remote->target_failed &&
+           search->turn.state_ns < remote->led_ns + REMOTE_LEADERLESS_NS &&
+           strcmp(found->node_id, remote->led_node_id) != 0 &&
+           now_ns + REMOTE_LEADERLESS_NS < search->need->deadline_ns;
 }
 
 /* Enters the result of a search into the table. If another search has found a good node meanwhile,
@@ -499,6 +527,14 @@ static void report_found(struct remote *remote, const struct remote_conn *conn)
         }
     }
     search_queue_note_found(&remote->queue, &find, io_system()->now(NULL));
+    note_led(remote, conn);
+}
+
+/* Records that the node of `conn` has just shown a leader. The caller holds the lock. */
+static void note_led(struct remote *remote, const struct remote_conn *conn)
+{
+    remote->led_ns = conn->heard_ns;
+    memcpy(remote->led_node_id, conn->node_id, sizeof remote->led_node_id);
 }
 
 /* Returns the number of a spare link, which is then the caller's, or -1. A renewal's spare is not

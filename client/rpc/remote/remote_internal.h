@@ -51,6 +51,8 @@ struct remote {
 
     uint64_t leaderless_ns; /* since when the client's node has had no leader; 0 if it has one */
     uint64_t search_ns;     /* when to look for a node that has one */
+    uint64_t led_ns;        /* when the node `led_node_id` last showed a leader; 0 if none has */
+    char led_node_id[REMOTE_CONN_ID_LEN + 1];
     uint64_t wide_ns;       /* before this, no search is wide (dial_plan.is_wide) */
     uint64_t wide_pause_ns; /* the last pause of that kind; 0 after a leader was found */
 

@@ -1,5 +1,5 @@
-/* When a new connection makes a client give up those to its silent node. The node is this program's
- * own port, which answers a login when the test says so. */
+/* When a new connection makes a client give up those to its node, and when it is given up itself.
+ * The node is this program's own port, which answers a login when the test says so. */
 #include "client/net/token_file.h"
 #include "client/rpc/remote/remote_internal.h"
 #include "tests/unit.h"
@@ -79,14 +79,16 @@ static int tear_down(void **state)
     return close(bed.listener) | close(bed.token_fd) | close(bed.ca_fd);
 }
 
-static void answer_login(int fd)
+static void answer_login(int fd, const char *node_id, bool has_leader)
 {
-    const struct proto_field leader = {
-        .name = slice_text("has_leader"), .kind = PROTO_VALUE_KIND_BOOL, .number = 1};
+    const struct proto_field fields[] = {
+        {.name = slice_text("has_leader"), .kind = PROTO_VALUE_KIND_BOOL, .number = has_leader},
+        {.name = slice_text("node_id"), .kind = PROTO_VALUE_KIND_TEXT, .text = slice_text(node_id)},
+    };
     const struct proto_reply reply = {.id = REMOTE_CONN_ID_FIRST,
                                       .method = PROTO_METHOD_HELLO,
-                                      .fields = &leader,
-                                      .field_count = 1};
+                                      .fields = fields,
+                                      .field_count = 2};
     struct buf out;
     buf_init(&out, 1024);
     proto_encode_reply(&reply, &out);
@@ -107,7 +109,7 @@ static void *connect_once(void *out_conn)
 }
 
 /* Opens a connection. The node of `silenced`, unless that is NULL, becomes silent meanwhile. */
-static const struct remote_link *open_link(const struct remote_link *silenced)
+static struct remote_link *open_link(const struct remote_link *silenced)
 {
     pthread_t thread;
     int conn = -1;
@@ -116,7 +118,7 @@ static const struct remote_link *open_link(const struct remote_link *silenced)
     if (silenced != NULL) {
         remote_suspect(bed.remote, silenced->epoch);
     }
-    answer_login(fd);
+    answer_login(fd, "first", true);
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_int_equal(close(fd), 0);
     return remote_link_of(bed.remote, conn);
@@ -137,4 +139,45 @@ UNIT_WITH(test_silent_node__a_later_search_retires_its_connections, set_up, tear
     const struct remote_link *second = open_link(first);
     assert_false(remote_is_current(bed.remote, first));
     assert_true(remote_is_current(bed.remote, second));
+}
+
+static void *connect_for_call(void *out_status)
+{
+    const struct remote_need need = {.deadline_ns = UINT64_MAX, .takes_idle = true};
+    int conn = -1;
+    *(enum status *)out_status = remote_connect(bed.remote, &need, &conn);
+    return NULL;
+}
+
+/* Returns how a call's search ends that reaches only `node_id`, which has no leader. Meanwhile the
+ * client's first connection learns whether its own node has one. */
+static enum status search_leaderless(const char *node_id, bool first_has_leader)
+{
+    struct remote_link *first = open_link(NULL);
+    pthread_t thread;
+    enum status st = STATUS_OK;
+    assert_int_equal(pthread_create(&thread, NULL, connect_for_call, &st), 0);
+    int fd = accept(bed.listener, NULL, NULL);
+    first->conn->heard_ns = io_system()->now(NULL);
+    remote_note_leader(bed.remote, first, first_has_leader);
+    assert_int_equal(shutdown(bed.listener, SHUT_RDWR), 0); /* it refuses the further dials */
+    answer_login(fd, node_id, false);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(close(fd), 0);
+    return st;
+}
+
+UNIT_WITH(test_silent_node__a_call_refuses_a_leaderless_node_beside_a_better_one, set_up, tear_down)
+{
+    assert_int_equal(search_leaderless("second", true), STATUS_NOT_CONNECTED);
+}
+
+UNIT_WITH(test_silent_node__a_call_settles_for_it_if_no_node_has_a_leader, set_up, tear_down)
+{
+    assert_int_equal(search_leaderless("second", false), STATUS_OK);
+}
+
+UNIT_WITH(test_silent_node__a_call_settles_for_the_node_that_has_had_a_leader, set_up, tear_down)
+{
+    assert_int_equal(search_leaderless("first", true), STATUS_OK);
 }
