@@ -31,6 +31,8 @@ class Network:
         self.stall_ms = 0  # for which a login hangs before its round trips
         self.hello_ms = 0  # the part of that time in which a busy node holds its last reply back
         self.has_proxy = False
+        self.lead = 0  # While the node without a leader has fewer connections, it gets the next.
+        self.leaderless = []
         self.begun, self.logins, self.open, self.open_max = [], 0, 0, 0
         self.client = aio.Client(f"tenure://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"
                                  f"?token_file={token_file}", deadline_ms=60_000)
@@ -65,10 +67,12 @@ class Network:
         distance = remote.pace.distance
         distance.note_path(0 if self.has_proxy else self.login_ms * 10**6 // 3)
         distance.note_reply((login_ms // 3 + self.hello_ms) * 10**6, now_ns())
+        is_led_astray = sum(not one.is_spent for one in self.leaderless) < self.lead
         node = Node(address)
-        node.leaderless_ns = now_ns() if state == "leaderless" else 0
+        node.leaderless_ns = now_ns() if state == "leaderless" or is_led_astray else 0
         connection = Connection(open_socket(self._world.node.socket_path.encode()), TASKS)
-        return connection, remote.nodes.meet(node, address.host.port)
+        self.leaderless += [connection] * is_led_astray
+        return connection, remote.nodes.meet(node, (address.host.port, is_led_astray))
 
 
 @pytest.fixture
@@ -121,6 +125,16 @@ async def test_nodes_without_a_leader_get_few_handshakes(world, network):
     await world.at(1000)
     assert network.busiest_second() <= 60
     await asyncio.gather(*calls)
+
+
+async def test_one_search_gets_a_crowd_past_a_balancers_node_without_a_leader(
+        world, network, tmp_path):
+    network.client = aio.Client(f"tenure://127.0.0.1:1?token_file={tmp_path}/token",
+                                deadline_ms=60_000)
+    await warm_up(network)
+    network.lead, world.node.fault = 12, lambda _: 5000
+    await asyncio.gather(*network.crowd(20))
+    assert len(network.leaderless) == 12 and all(one.is_spent for one in network.leaderless)
 
 
 async def test_callers_prefer_a_connection_that_comes_back(world, network):

@@ -159,6 +159,13 @@ class Dial:
         attempts, self._pending = self._pending, {}
         return attempts
 
+    def bequeath_leaderless(self) -> list[Connection]:
+        """Gives up its connections to nodes without a leader, if a balancer may count them."""
+        if sum(len(host.addresses) for host in self._nodes.hosts) > _BALANCERS_MAX:
+            return []
+        logins, self._leaderless = self._leaderless, {}
+        return [connection for connection, _ in logins.values()]
+
     def has_balancer(self) -> bool:
         """True if the search has dialled one of few addresses more than once."""
         return len(set(self.begun)) <= min(_BALANCERS_MAX, len(self.begun) - 1)
