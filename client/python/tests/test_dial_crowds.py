@@ -137,6 +137,16 @@ async def test_one_search_gets_a_crowd_past_a_balancers_node_without_a_leader(
     assert len(network.leaderless) == 12 and all(one.is_spent for one in network.leaderless)
 
 
+async def test_dials_get_past_that_node_together(world, network, tmp_path):
+    network.client = aio.Client(f"tenure://127.0.0.1:1?token_file={tmp_path}/token",
+                                deadline_ms=60_000)
+    await warm_up(network)
+    network.lead, network.login_ms, world.node.fault = 12, 200, lambda _: 5000
+    network.crowd(4)
+    await world.at(world.ms + 500)
+    assert len(network.leaderless) == 12 and network.logins > 1 + 12
+
+
 async def test_callers_prefer_a_connection_that_comes_back(world, network):
     world.node.fault = lambda _: 2
     await asyncio.gather(*network.crowd(500))

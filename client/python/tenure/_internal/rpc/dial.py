@@ -59,7 +59,8 @@ Attempts = dict[Attempt, _Pending]
 
 class Dial:
     """``run`` it once, then ``close`` it. ``begun`` has the address of each attempt. An attempt
-    that is due waits until ``may_begin``, which is told whether it is the first, returns True."""
+    that is due waits until ``may_begin`` returns True. That is told whether the attempt is likely
+    to be answered: it is the first, or follows a balancer's prompt answer without a leader."""
 
     def __init__(
         self,
@@ -193,7 +194,7 @@ class Dial:
         count = self._redial_count(len(addresses), is_alert) if now_ns() >= nodes.calm_ns else 0
         if count > 0 and (is_busy or self._leaderless):
             is_due = is_slow or (self._leaderless and not self._pending and waited_ns >= _REDIAL_NS)
-            if is_due and self._may_begin(False):
+            if is_due and self._may_begin(bool(self._leaderless) and not is_slow):
                 for address in itertools.islice(itertools.cycle(addresses), count):
                     nodes.redials.add(self._start(address))
             return True

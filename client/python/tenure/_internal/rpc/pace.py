@@ -1,8 +1,9 @@
 """Decides when a client's dials may begin an attempt, so that an outage costs one search.
 
-While the chosen node answers, each dial may try it once. Any other attempt is left to one dial, the
-searcher, and a pause follows each search that has failed. When some dial has been answered,
-those that were held back make their first attempt, or give up the one that hangs.
+While the chosen node answers, each dial may try it once, and again if a balancer leads it to a node
+without a leader. Any other attempt is left to one dial, the searcher, and a pause follows each
+search that has failed. When some dial has been answered, those that were held back make their
+first attempt, or give up the one that hangs.
 
 Threads, event loops and signal handlers share this without a lock. A dial that is held back keeps
 asking, and a searcher that has stopped is replaced. So an interrupt or a stopped event loop cannot
@@ -117,10 +118,10 @@ class Turn:
         """True if another dial has been answered while this one was held back."""
         return 0 < self._refused_ns <= self._pace.answered_ns
 
-    def may_begin(self, is_first: bool) -> bool:
+    def may_begin(self, is_promising: bool) -> bool:
         """True if the dial may begin an attempt now, or a balancer's round of attempts."""
         pace, at_ns = self._pace, now_ns()
-        if not (is_first and (self.is_overtaken() or not pace.is_in_doubt())):
+        if not (is_promising and (self.is_overtaken() or not pace.is_in_doubt())):
             searcher = pace.searcher or self
             if at_ns < pace.next_search_ns or (searcher is not self and searcher._runs(at_ns)):
                 self._refused_ns = self._refused_ns or at_ns
