@@ -10,9 +10,10 @@ from tenure import DeniedError, InvalidError, UnavailableError, UnknownError, ai
 from tenure._internal.rpc import slots
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.driver import Driver
+from tenure._internal.rpc.handshakes import Handshakes
 from tenure._internal.rpc.nodes import Node
 from tenure._internal.rpc.process import private_random
-from tenure._internal.rpc.remote import Remote
+from tenure._internal.rpc.remote import Remote, RemoteConnection
 from tenure._internal.rpc.sockets import open_socket
 from tenure._internal.rpc.tasks import TASKS
 
@@ -145,6 +146,26 @@ async def test_dials_get_past_that_node_together(world, network, tmp_path):
     network.crowd(4)
     await world.at(world.ms + 500)
     assert len(network.leaderless) == 12 and network.logins > 1 + 12
+
+
+async def test_dials_that_go_together_leave_one_enough_attempts(world, network, tmp_path):
+    network.client = aio.Client(f"tenure://127.0.0.1:1?token_file={tmp_path}/token",
+                                deadline_ms=60_000)
+    await warm_up(network)
+    network.lead, world.node.fault = 100, lambda _: 5000
+    await asyncio.gather(*network.crowd(20))
+    assert network.logins - len(network.leaderless) >= 1 + 20
+
+
+async def test_an_old_hang_up_of_a_kept_connection_is_no_restart(network):
+    await warm_up(network)
+    remote, (ours, theirs) = network.client._pool.remote, socket.socketpair()
+    kept = RemoteConnection(ours, None, TASKS, remote, Node(remote.nodes.chosen.address), None)
+    kept._is_logged_in, handshakes = True, Handshakes()
+    handshakes.keep_open([kept])
+    theirs.close()
+    handshakes.shrink(0)
+    assert kept.is_spent and not remote.nodes.calm_ns
 
 
 async def test_callers_prefer_a_connection_that_comes_back(world, network):

@@ -243,6 +243,9 @@ class Connection:
     def give_up(self, call: Call) -> None:
         """Notes that the caller no longer waits for the call's outcome."""
 
+    def stop_listening(self) -> None:
+        """Nobody reads it any more, so an end that is found later is no news of its node."""
+
     def check_node(self, at_ns: int) -> int:
         """Checks on the node while a reply is awaited. Returns when to check again."""
         return NEVER_NS

@@ -31,6 +31,7 @@ SEARCH_NS = 10_000 * NS_PER_MS
 
 _BALANCERS_MAX = 2  # More addresses are taken to be the nodes' own.
 _REDIALS_MAX = 128
+_SHARED_REDIALS_MAX = 16  # The rest is for one dial, which may need them all.
 _UNCROWDED_MAX = 8  # attempts of a client at once
 _ELECTION_ATTEMPTS_MAX = 16  # If two nodes have no leader, probably none has.
 
@@ -194,7 +195,8 @@ class Dial:
         count = self._redial_count(len(addresses), is_alert) if now_ns() >= nodes.calm_ns else 0
         if count > 0 and (is_busy or self._leaderless):
             is_due = is_slow or (self._leaderless and not self._pending and waited_ns >= _REDIAL_NS)
-            if is_due and self._may_begin(bool(self._leaderless) and not is_slow):
+            is_prompt = bool(self._leaderless) and not is_slow
+            if is_due and self._may_begin(is_prompt and len(nodes.redials) < _SHARED_REDIALS_MAX):
                 for address in itertools.islice(itertools.cycle(addresses), count):
                     nodes.redials.add(self._start(address))
             return True

@@ -28,7 +28,9 @@ class Handshakes:
 
     def keep_open(self, leaderless: Iterable[Connection]) -> None:
         """Takes over connections to a node that has no leader, while another node has one."""
-        self._leaderless.update(dict.fromkeys(leaderless, True))
+        for connection in leaderless:
+            connection.stop_listening()
+            self._leaderless[connection] = True
 
     def put(self, attempts: Attempts) -> None:
         """Takes over those of one dial."""
