@@ -55,7 +55,8 @@ struct search {
      * result is a spare. */
     const struct remote_link *silent;
     struct search_turn turn;
-    bool is_idle; /* `conn` has carried another call */
+    bool is_idle;    /* `conn` has carried another call */
+    bool is_refused; /* its last result was worse than a connection that the client has */
     int conn;
 };
 
@@ -393,6 +394,7 @@ static enum status search_in_turn(struct search *search)
         uint64_t now_ns = io_system()->now(NULL);
         remote_lock(remote);
         bool stays = st == STATUS_NOT_CONNECTED && now_ns < search->need->deadline_ns &&
+                     !search->is_refused &&
                      search_queue_has_waiters(&remote->queue, turn->rank.lane);
         if (stays) {
             search_queue_leave(&remote->queue, turn, now_ns);
@@ -451,6 +453,7 @@ static enum status search_nodes(struct search *search)
     struct remote_conn *refused = NULL;
     if (st == STATUS_OK && has_better_node(search, result.conn, now_ns)) {
         refused = result.conn;
+        search->is_refused = true;
         st = STATUS_NOT_CONNECTED;
         memcpy(remote->why, WHY_LEADERLESS, sizeof WHY_LEADERLESS);
     } else if (st == STATUS_OK) {
@@ -477,13 +480,13 @@ static enum status search_nodes(struct search *search)
 
 /* Returns true if a call should try again and not settle for `found`, which has no leader, because
  * another of the client's connections has one. A balancer can lead new connections to a node that
- * is cut off, where a write would end UNKNOWN. Near its deadline a call settles, since some need no
- * leader. The caller holds the lock. */
+ * is cut off, where a write would end UNKNOWN. A call that can be repeated does better to settle,
+ * since remote_find_leader() then searches for longer. The caller holds the lock. */
 static bool has_better_node(const struct search *search, const struct remote_conn *found,
                             uint64_t now_ns)
 {
     const struct remote *remote = search->remote;
-    return !found->has_leader && search->need->takes_idle && remote->led_ns != 0 &&
+    return !found->has_leader && search->need->is_one_try && remote->led_ns != 0 &&
            remote->leaderless_ns == 0 && !remote->target_failed &&
            search->turn.state_ns < remote->led_ns + REMOTE_LEADERLESS_NS &&
            strcmp(found->node_id, remote->led_node_id) != 0 &&

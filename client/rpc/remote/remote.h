@@ -41,6 +41,7 @@ struct remote_need {
     int cancel_fd;
     struct search_rank rank;
     bool takes_idle; /* true if a connection that has carried calls will do */
+    bool is_one_try; /* true for a write that cannot be repeated once it has been sent */
 };
 
 /* Opens a connection to the client's node, or else to another, once it is the caller's turn

@@ -20,6 +20,7 @@ static struct bed {
     int ca_fd;
     SSL_CTX *tls;
     struct remote *remote;
+    bool may_repeat; /* the call of search_leaderless() */
 } bed;
 
 static void make_certificate(void)
@@ -143,7 +144,7 @@ UNIT_WITH(test_silent_node__a_later_search_retires_its_connections, set_up, tear
 
 static void *connect_for_call(void *out_status)
 {
-    const struct remote_need need = {.deadline_ns = UINT64_MAX, .takes_idle = true};
+    const struct remote_need need = {.deadline_ns = UINT64_MAX, .is_one_try = !bed.may_repeat};
     int conn = -1;
     *(enum status *)out_status = remote_connect(bed.remote, &need, &conn);
     return NULL;
@@ -180,4 +181,10 @@ UNIT_WITH(test_silent_node__a_call_settles_for_it_if_no_node_has_a_leader, set_u
 UNIT_WITH(test_silent_node__a_call_settles_for_the_node_that_has_had_a_leader, set_up, tear_down)
 {
     assert_int_equal(search_leaderless("first", true), STATUS_OK);
+}
+
+UNIT_WITH(test_silent_node__a_call_settles_if_it_can_be_repeated, set_up, tear_down)
+{
+    bed.may_repeat = true;
+    assert_int_equal(search_leaderless("second", true), STATUS_OK);
 }
