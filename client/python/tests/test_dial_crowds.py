@@ -148,11 +148,12 @@ async def test_dials_get_past_that_node_together(world, network, tmp_path):
     assert len(network.leaderless) == 12 and network.logins > 1 + 12
 
 
-async def test_dials_that_go_together_leave_one_enough_attempts(world, network, tmp_path):
+@pytest.mark.parametrize("login_ms", [4, 200])
+async def test_dials_that_go_together_leave_one_enough_attempts(world, network, tmp_path, login_ms):
     network.client = aio.Client(f"tenure://127.0.0.1:1?token_file={tmp_path}/token",
                                 deadline_ms=60_000)
     await warm_up(network)
-    network.lead, world.node.fault = 100, lambda _: 5000
+    network.lead, network.login_ms, world.node.fault = 100, login_ms, lambda _: 5000
     await asyncio.gather(*network.crowd(20))
     assert network.logins - len(network.leaderless) >= 1 + 20
 

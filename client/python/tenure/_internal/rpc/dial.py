@@ -31,7 +31,7 @@ SEARCH_NS = 10_000 * NS_PER_MS
 
 _BALANCERS_MAX = 2  # More addresses are taken to be the nodes' own.
 _REDIALS_MAX = 128
-_SHARED_REDIALS_MAX = 16  # The rest is for one dial, which may need them all.
+_SHARED_REDIALS_MAX = 16  # From then on only one dial begins rounds, since it may need them all.
 _UNCROWDED_MAX = 8  # attempts of a client at once
 _ELECTION_ATTEMPTS_MAX = 16  # If two nodes have no leader, probably none has.
 
@@ -200,6 +200,8 @@ class Dial:
                 for address in itertools.islice(itertools.cycle(addresses), count):
                     nodes.redials.add(self._start(address))
             return True
+        if self._leaderless and len(nodes.redials) >= _REDIALS_MAX and not self._may_begin(False):
+            return True  # Another dial has the last attempts, and may yet find a leader.
         return is_busy and not (self._leaderless and is_slow)
 
     def _redial_count(self, address_count: int, is_alert: bool) -> int:

@@ -1,9 +1,9 @@
 """Decides when a client's dials may begin an attempt, so that an outage costs one search.
 
-While the chosen node answers, each dial may try it once, and again if a balancer leads it to a node
-without a leader. Any other attempt is left to one dial, the searcher, and a pause follows each
-search that has failed. When some dial has been answered, those that were held back make their
-first attempt, or give up the one that hangs.
+While the chosen node answers, each dial may try it once. The first few may try again if a balancer
+leads them to a node without a leader. Any other attempt is left to one dial, the searcher, and a
+pause follows each search that has failed. When some dial has been answered, those that were held
+back make their first attempt, or give up the one that hangs.
 
 Threads, event loops and signal handlers share this without a lock. A dial that is held back keeps
 asking, and a searcher that has stopped is replaced. So an interrupt or a stopped event loop cannot
@@ -52,7 +52,7 @@ class Pace:
     def useful_dials(self) -> int:
         """How many handshakes to make at once. At a distant node they overlap, and at a busy one
         they slow each other down. A short wait is more often due to load, so the number grows with
-        the square of the wait: to about 150 at a round trip of 100 ms. It falls again as far as
+        the square of the wait: to 100 or more at a round trip of 100 ms. It falls again as far as
         the last login took longer than that wait.
 
         Only as much of the wait counts as the node's distance explains. The rest is due to load or
