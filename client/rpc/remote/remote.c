@@ -378,7 +378,8 @@ static void on_search_ended(void *ctx)
 }
 
 /* Waits for a turn, and searches. A caller that finds no node while others wait tries again from
- * its place in the queue: they would overtake it during a pause of its own. */
+ * its place in the queue: they would overtake it during a pause of its own. One that has refused a
+ * node leaves, so that the others may settle for it. */
 static enum status search_in_turn(struct search *search)
 {
     struct remote *remote = search->remote;
