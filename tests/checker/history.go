@@ -77,6 +77,7 @@ type history struct {
 	retention int64 // ms for which tombstones are kept for certain
 	answered  []*record
 	unknown   []*record
+	unserved  []*record // acquires that ended UNAVAILABLE: each may have left a ticket
 	beliefs   []*record
 	told      []*record
 	faults    []*record
@@ -158,6 +159,9 @@ func (h *history) addOperation(r *record) error {
 		return fmt.Errorf("unknown operation %q", r.Op)
 	case (r.Error == "") == (r.Outcome == ""):
 		return fmt.Errorf("an operation has an outcome or an error")
+	case r.Error == "UNAVAILABLE" && r.Op == "acquire":
+		h.unserved = append(h.unserved, r)
+		return nil
 	case notDone[r.Error]:
 		return nil // certainly without effect: what it did all the same stays unexplained
 	case r.Error == "UNKNOWN":

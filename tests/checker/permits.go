@@ -129,7 +129,7 @@ func checkPermits(h *history) []complaint {
 		seen: map[string][]*record{}, users: map[string][]*record{}}
 	ordered := append(append([]*record{}, h.answered...), h.queued...)
 	sort.SliceStable(ordered, func(a, b int) bool { return isBefore(ordered[a], ordered[b]) })
-	for _, r := range append(append([]*record{}, ordered...), h.unknown...) {
+	for _, r := range append(append(append([]*record{}, ordered...), h.unknown...), h.unserved...) {
 		who := nameOf(r) + " " + r.Owner
 		if first, ok := c.asked[who]; !ok || r.Call < first {
 			c.asked[who] = r.Call
@@ -137,7 +137,7 @@ func checkPermits(h *history) []complaint {
 		for _, need := range r.needs() {
 			c.users[r.Ns+"/"+need.Key] = append(c.users[r.Ns+"/"+need.Key], r)
 		}
-		if r.Error != "" {
+		if r.Error == "UNKNOWN" {
 			c.unknown[nameOf(r)] = append(c.unknown[nameOf(r)], r)
 		} else if r.Op == "describe" && r.Shown != nil {
 			c.seen[nameOf(r)] = append(c.seen[nameOf(r)], r)
