@@ -193,8 +193,8 @@ class Node(Endpoint):
         if traps is not None:
             environment.update(
                 LD_PRELOAD=self.cluster.preload("disk_trap.so"), TRAP_FOLDER=self.data,
-                ASAN_OPTIONS=f"{environment.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0",
-                **traps)
+                ASAN_OPTIONS=f"{environment.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0")
+            environment.update(traps)
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(self.command(join), stdout=log, stderr=log,
                                             stdin=subprocess.DEVNULL, env=environment)

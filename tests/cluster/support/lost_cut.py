@@ -18,7 +18,9 @@ def replace_entry_during_snapshot(cluster: Cluster) -> Node:
     The cluster needs OPTIONS and proxies."""
     for node in cluster.nodes:
         node.stop()
-        node.start(traps={"TRAP_FAULT": "stall/name@1+", "TRAP_SWITCH": f"{node.folder}/slow",
+        # Only in `raft/` is the first rename that of a snapshot. A node also renames `peers`.
+        node.start(traps={"TRAP_FOLDER": f"{node.data}/raft", "TRAP_FAULT": "stall/name@1+",
+                          "TRAP_SWITCH": f"{node.folder}/slow",
                           "TRAP_COUNT": f"{node.folder}/renames"})
         cluster.wait_ready()
     old, others = cluster.leader(), cluster.followers()
