@@ -51,7 +51,8 @@ def is_killed_at(point, follower, leader):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("missed", [20, 400], ids=["entries", "snapshot"])
+@pytest.mark.parametrize("missed", [pytest.param(20, id="entries"),
+                                    pytest.param(400, id="snapshot", marks=pytest.mark.own_core)])
 def case_killed_follower(missed):
     """A follower is killed before each call that changes a file's name or size: while it starts
     after a kill, catches up, takes snapshots and stops. Its log never counts as incomplete."""
