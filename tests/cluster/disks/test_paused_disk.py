@@ -51,8 +51,10 @@ def case_paused_shared_volume(rounds):
                     time.sleep(5)
                     wait_until(lambda: cluster.nodes[0].status()["diagnosis"] == "disks_stalled",
                                "the status names the cause")
-                    wait_until(lambda: cluster.nodes[0].status()["voters_up"] == 0,
-                               "no voter counts as up")
+                    # A voter that has nothing to write cannot find its disk stalled.
+                    wait_until(lambda: cluster.nodes[0].status()["voters_up"] == sum(
+                        "warning_disk_stalled" not in node.status() for node in cluster.nodes),
+                        "no stalled voter counts as up")
                 slowest_s = max(slowest_s, takers.await_grants())
         await_recovery(cluster)
         takers.check_tokens(cluster.nodes[0])
