@@ -46,7 +46,13 @@ def case_stale_segment(ending):
         stale.program = "tenured"
         stale.start()
         if ending == "stop":
-            expect_refusal(stale, "overlaps the segment before it")
+            wait_until(lambda: stale.process.poll() is not None or stale.status(), "it starts")
+            # If both segments begin at one index, the watermark shows which is the stale one.
+            if "left over from an interrupted log truncation" in stale.tail(20):
+                check(wait_until(lambda: owner_at(stale), "it answers") == "bob", "a wrong table")
+                cluster.digests()
+            else:
+                expect_refusal(stale, "overlaps the segment before it")
         elif ending == "late_kill":
             expect_refusal(stale, "only good copy")
         else:
