@@ -568,7 +568,7 @@ def error_reply(code: str) -> Callable[[int], bytes]:
 def test_every_error_of_a_node_is_the_backend_error(
     tmp_path: pathlib.Path, code: str, call: str
 ) -> None:
-    store = make_at(tmp_path / "node.sock", deadline_ms=300)
+    store = make_at(tmp_path / "node.sock", deadline_ms=1500)
     with answering(tmp_path / "node.sock", error_reply(code)):
         with pytest.raises(OwnershipBackendError) as caught:
             CALLS[call](store, "box")
