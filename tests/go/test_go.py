@@ -34,7 +34,9 @@ def use_go(package):
 def run(directory, *command):
     done = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                           text=True, check=False)
-    check(done.returncode == 0, f"`{' '.join(command)}` failed:\n{done.stdout[-8000:]}")
+    # A report keeps only the end of the output, where passed tests would crowd the failure out.
+    said = re.sub(r"(?m)^ *(=== (RUN|PAUSE|CONT)|--- PASS).*\n", "", done.stdout)
+    check(done.returncode == 0, f"`{' '.join(command)}` failed:\n{said[-8000:]}")
     return done.stdout
 
 
