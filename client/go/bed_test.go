@@ -6,9 +6,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"log/slog"
+	"math/rand"
 	"net"
 	"os"
 	"os/exec"
@@ -71,12 +73,53 @@ func newNode(t *testing.T) node {
 	return n
 }
 
-func (n node) start() error {
-	return exec.Command("tenure", "cluster", "dev", "1", "--api", "--dir", string(n)).Run()
+func (n node) start() error { return n.startNodes(1) }
+
+// startNodes gives each node lasting ports at its first start with a network port.
+func (n node) startNodes(count int) error {
+	for number := 1; number <= count; number++ {
+		directory := fmt.Sprint(n, "/", number, "/")
+		if _, err := os.Stat(directory + "api-address"); err == nil {
+			continue
+		}
+		if err := errors.Join(os.MkdirAll(directory, 0o700),
+			os.WriteFile(directory+"address", []byte(lastingAddress()), 0o600),
+			os.WriteFile(directory+"api-address", []byte(lastingAddress()), 0o600)); err != nil {
+			return err
+		}
+	}
+	return n.dev(strconv.Itoa(count), "--api")
 }
 
-func (n node) stop() error {
-	return exec.Command("tenure", "cluster", "dev", "--stop", "--dir", string(n)).Run()
+var portClaims sync.Map // keeps the sockets from the garbage collector
+
+// lastingAddress returns a free port below 32768, where the kernel's own choices begin: another
+// process could get one of those while the node is down. An abstract socket claims the port against
+// other tests, as in free_port of tests/cluster/support/harness.py.
+func lastingAddress() string {
+	for {
+		port := strconv.Itoa(10000 + rand.Intn(32768-10000))
+		claim, err := net.Listen("unix", "@tenure-test-port-"+port)
+		if err != nil {
+			continue
+		}
+		portClaims.Store(port, claim)
+		if listener, err := net.Listen("tcp", "127.0.0.1:"+port); err == nil {
+			listener.Close()
+			return "127.0.0.1:" + port
+		}
+	}
+}
+
+func (n node) stop() error { return n.dev("--stop") }
+
+// dev runs `tenure cluster dev`. An error has the command's output, with the end of the node's log.
+func (n node) dev(words ...string) error {
+	words = append([]string{"cluster", "dev", "--dir", string(n)}, words...)
+	if out, err := exec.Command("tenure", words...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%v: %w: %s", words, err, out)
+	}
+	return nil
 }
 
 func (n node) socket() string { return string(n) + "/1/api.sock" }

@@ -44,9 +44,7 @@ func newTrio(t *testing.T) trio {
 	return c
 }
 
-func (c trio) startAll(t *testing.T) {
-	must(t, exec.Command("tenure", "cluster", "dev", "3", "--api", "--dir", string(c.node)).Run())
-}
+func (c trio) startAll(t *testing.T) { must(t, c.startNodes(3)) }
 
 func (c trio) fileOf(number int, name string) string {
 	return c.file(fmt.Sprint("../", number, "/", name))
