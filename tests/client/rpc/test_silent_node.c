@@ -8,7 +8,9 @@
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <poll.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -80,7 +82,8 @@ static int tear_down(void **state)
     return close(bed.listener) | close(bed.token_fd) | close(bed.ca_fd);
 }
 
-static void answer_login(int fd, const char *node_id, bool has_leader)
+/* Returns false if the client has hung up meanwhile. */
+static bool answer_login(int fd, const char *node_id, bool has_leader)
 {
     const struct proto_field fields[] = {
         {.name = slice_text("has_leader"), .kind = PROTO_VALUE_KIND_BOOL, .number = has_leader},
@@ -95,11 +98,12 @@ static void answer_login(int fd, const char *node_id, bool has_leader)
     proto_encode_reply(&reply, &out);
     char login[1024];
     SSL *ssl = SSL_new(bed.tls);
-    assert_true(SSL_set_fd(ssl, fd) == 1 && SSL_accept(ssl) == 1 &&
-                SSL_read(ssl, login, sizeof login) > 0 &&
-                SSL_write(ssl, out.base, (int)out.len) > 0);
+    bool answered = SSL_set_fd(ssl, fd) == 1 && SSL_accept(ssl) == 1 &&
+                    SSL_read(ssl, login, sizeof login) > 0 &&
+                    SSL_write(ssl, out.base, (int)out.len) > 0;
     SSL_free(ssl);
     buf_deinit(&out);
+    return answered;
 }
 
 static void *connect_once(void *out_conn)
@@ -119,7 +123,7 @@ static struct remote_link *open_link(const struct remote_link *silenced)
     if (silenced != NULL) {
         remote_suspect(bed.remote, silenced->epoch);
     }
-    answer_login(fd, "first", true);
+    assert_true(answer_login(fd, "first", true));
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_int_equal(close(fd), 0);
     return remote_link_of(bed.remote, conn);
@@ -162,7 +166,7 @@ static enum status search_leaderless(const char *node_id, bool first_has_leader)
     first->conn->heard_ns = io_system()->now(NULL);
     remote_note_leader(bed.remote, first, first_has_leader);
     assert_int_equal(shutdown(bed.listener, SHUT_RDWR), 0); /* it refuses the further dials */
-    answer_login(fd, node_id, false);
+    assert_true(answer_login(fd, node_id, false));
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_int_equal(close(fd), 0);
     return st;
@@ -187,4 +191,37 @@ UNIT_WITH(test_silent_node__a_call_settles_if_it_can_be_repeated, set_up, tear_d
 {
     bed.may_repeat = true;
     assert_int_equal(search_leaderless("second", true), STATUS_OK);
+}
+
+static void *connect_until_settled(void *unused)
+{
+    const struct remote_need need = {.deadline_ns = io_system()->now(NULL) + 60 * NS_PER_S,
+                                     .is_one_try = true};
+    int conn = -1;
+    while (remote_connect(bed.remote, &need, &conn) != STATUS_OK) {
+        CHECK(io_system()->now(NULL) < need.deadline_ns);
+        (void)poll(NULL, 0, 100);
+    }
+    return unused;
+}
+
+/* Each wide search that fails doubles a pause, which a renewal must wait out too. */
+UNIT_WITH(test_silent_node__a_call_settles_before_it_uses_up_the_wide_searches, set_up, tear_down)
+{
+    (void)signal(SIGPIPE, SIG_IGN);
+    struct remote_link *first = open_link(NULL);
+    pthread_t thread;
+    assert_int_equal(pthread_create(&thread, NULL, connect_until_settled, NULL), 0);
+    while (pthread_tryjoin_np(thread, NULL) != 0) {
+        first->conn->heard_ns = io_system()->now(NULL);
+        remote_note_leader(bed.remote, first, true);
+        if (poll(&(struct pollfd){.fd = bed.listener, .events = POLLIN}, 1, 50) == 1) {
+            int fd = accept(bed.listener, NULL, NULL);
+            const struct timeval limit = {.tv_sec = 1}; /* The search may have ended. */
+            assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit), 0);
+            (void)answer_login(fd, "second", false);
+            assert_int_equal(close(fd), 0);
+        }
+    }
+    assert_true(bed.remote->wide_pause_ns <= NS_PER_S);
 }
