@@ -455,6 +455,9 @@ static enum status search_nodes(struct search *search)
     if (st == STATUS_OK && has_better_node(search, result.conn, now_ns)) {
         refused = result.conn;
         search->is_refused = true;
+        if (*search->need->refused_ns == 0) {
+            *search->need->refused_ns = now_ns;
+        }
         st = STATUS_NOT_CONNECTED;
         memcpy(remote->why, WHY_LEADERLESS, sizeof WHY_LEADERLESS);
     } else if (st == STATUS_OK) {
@@ -482,16 +485,18 @@ static enum status search_nodes(struct search *search)
 /* Returns true if a call should try again and not settle for `found`, which has no leader, because
  * another of the client's connections has one. A balancer can lead new connections to a node that
  * is cut off, where a write would end UNKNOWN. A call that can be repeated does better to settle,
- * since remote_find_leader() then searches for longer. So does any call once two wide searches have
- * failed: more would fail too, and lengthen the pause that a renewal must wait out. The caller
- * holds the lock. */
+ * since remote_find_leader() then searches for longer. Any other call does so a second after its
+ * first refusal: its own searches are too short to reach a distant node, and each wide one doubles
+ * a pause that renewals must wait out too. The caller holds the lock. */
 static bool has_better_node(const struct search *search, const struct remote_conn *found,
                             uint64_t now_ns)
 {
     const struct remote *remote = search->remote;
-    return !found->has_leader && search->need->is_one_try && remote->led_ns != 0 &&
-           remote->leaderless_ns == 0 && !remote->target_failed &&
-           remote->wide_pause_ns <= WIDE_PAUSE_NS_MIN &&
+    const uint64_t *refused_ns = search->need->refused_ns;
+    bool may_refuse =
+        refused_ns != NULL && (*refused_ns == 0 || now_ns < *refused_ns + REMOTE_LEADERLESS_NS);
+    return !found->has_leader && may_refuse && remote->led_ns != 0 && remote->leaderless_ns == 0 &&
+           !remote->target_failed &&
            search->turn.state_ns < remote->led_ns + REMOTE_LEADERLESS_NS &&
            strcmp(found->node_id, remote->led_node_id) != 0 &&
            now_ns + REMOTE_LEADERLESS_NS < search->need->deadline_ns;

@@ -41,7 +41,9 @@ struct remote_need {
     int cancel_fd;
     struct search_rank rank;
     bool takes_idle; /* true if a connection that has carried calls will do */
-    bool is_one_try; /* true for a write that cannot be repeated once it has been sent */
+    /* NULL, unless the call is a write that cannot be repeated once it has been sent. Such a call
+     * keeps here when remote_connect() first refused a node without a leader for it, or 0. */
+    uint64_t *refused_ns;
 };
 
 /* Opens a connection to the client's node, or else to another, once it is the caller's turn

@@ -22,7 +22,8 @@ static struct bed {
     int ca_fd;
     SSL_CTX *tls;
     struct remote *remote;
-    bool may_repeat; /* the call of search_leaderless() */
+    bool may_repeat;     /* the call of search_leaderless() */
+    uint64_t refused_ns; /* of the test's call */
 } bed;
 
 static void make_certificate(void)
@@ -148,7 +149,8 @@ UNIT_WITH(test_silent_node__a_later_search_retires_its_connections, set_up, tear
 
 static void *connect_for_call(void *out_status)
 {
-    const struct remote_need need = {.deadline_ns = UINT64_MAX, .is_one_try = !bed.may_repeat};
+    const struct remote_need need = {.deadline_ns = UINT64_MAX,
+                                     .refused_ns = bed.may_repeat ? NULL : &bed.refused_ns};
     int conn = -1;
     *(enum status *)out_status = remote_connect(bed.remote, &need, &conn);
     return NULL;
@@ -193,10 +195,17 @@ UNIT_WITH(test_silent_node__a_call_settles_if_it_can_be_repeated, set_up, tear_d
     assert_int_equal(search_leaderless("second", true), STATUS_OK);
 }
 
+/* Its searches need not be wide: a call with three addresses could miss a distant node for ever. */
+UNIT_WITH(test_silent_node__a_call_settles_a_second_after_its_first_refusal, set_up, tear_down)
+{
+    bed.refused_ns = io_system()->now(NULL) - NS_PER_S;
+    assert_int_equal(search_leaderless("second", true), STATUS_OK);
+}
+
 static void *connect_until_settled(void *unused)
 {
     const struct remote_need need = {.deadline_ns = io_system()->now(NULL) + 60 * NS_PER_S,
-                                     .is_one_try = true};
+                                     .refused_ns = &bed.refused_ns};
     int conn = -1;
     while (remote_connect(bed.remote, &need, &conn) != STATUS_OK) {
         CHECK(io_system()->now(NULL) < need.deadline_ns);
@@ -223,5 +232,6 @@ UNIT_WITH(test_silent_node__a_call_settles_before_it_uses_up_the_wide_searches, 
             assert_int_equal(close(fd), 0);
         }
     }
-    assert_true(bed.remote->wide_pause_ns <= NS_PER_S);
+    /* Three fit into that second, and the one that settles may be a fourth. */
+    assert_true(bed.remote->wide_pause_ns <= 4 * NS_PER_S);
 }
