@@ -68,16 +68,6 @@ static void on_failure_async(uv_async_t *async)
     }
 }
 
-/* Reports a failed log write. Libraft's message ends with the negative errno, which this turns into
- * its description. */
-static void meet_write_failure(struct disk *disk, const char *what, const char *text)
-{
-    static const char before[] = "write failed: -";
-    const char *number = strstr(text, before);
-    disk_fail(disk, what,
-              number == NULL ? text : strerror((int)strtol(number + sizeof before - 1, NULL, 10)));
-}
-
 static void note_retry(struct disk *disk, enum disk_task task, enum last_error_kind kind)
 {
     struct disk_detail why;
@@ -85,10 +75,10 @@ static void note_retry(struct disk *disk, enum disk_task task, enum last_error_k
     disk_retries_fail(disk->retries, task, why.text);
 }
 
-static void meet_snapshot_failure(struct disk *disk, const char *what)
+static void meet_failure(struct disk *disk, const char *what, enum last_error_kind kind)
 {
     struct disk_detail why;
-    last_error_get(LAST_ERROR_KIND_SNAPSHOT, why.text, sizeof why.text);
+    last_error_get(kind, why.text, sizeof why.text);
     disk_fail(disk, what, why.text);
 }
 
@@ -102,13 +92,14 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
         /* Libraft is about to start its faulty retry timer (L6). Delay it, since the node will
          * stop. */
         raft_uv_set_disk_retry(&disk->io, FAILED_RETRY_MS);
-        meet_write_failure(disk, place->what, text);
+        meet_failure(disk, place->what, LAST_ERROR_KIND_LOG);
         return;
     case TRACE_KIND_FAILURE:
         disk_fail(disk, place->what, text);
         return;
     case TRACE_KIND_SNAPSHOT_STAYS:
         atomic_store(&disk->put_retained_old, true);
+        last_error_set(LAST_ERROR_KIND_SNAPSHOT, text); /* it ends an installation */
         return;
     case TRACE_KIND_SEGMENT_CLOSING:
         disk_watch_segment_closing(disk->watch);
@@ -127,7 +118,7 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
         disk_cut_end(disk);
         return;
     case TRACE_KIND_SNAPSHOT_FAILURE:
-        meet_snapshot_failure(disk, place->what);
+        meet_failure(disk, place->what, LAST_ERROR_KIND_SNAPSHOT);
         return;
     case TRACE_KIND_SNAPSHOT_RETRY:
         note_retry(disk, DISK_TASK_SNAPSHOT, LAST_ERROR_KIND_SNAPSHOT);
@@ -219,10 +210,10 @@ static void on_work(uv_work_t *work)
     case JOB_NONE:
         break;
     case JOB_WATERMARK:
-        code = disk_watermark_write(disk);
+        (void)!disk_watermark_write(disk, &disk->job_failure);
         break;
     case JOB_MARK:
-        (void)!disk_mark_store(disk, disk->job_mark, disk->job_sets_mark, &disk->job_mark_failure);
+        (void)!disk_mark_store(disk, disk->job_mark, disk->job_sets_mark, &disk->job_failure);
         break;
     case JOB_SPACE:
         code = job_space(disk);
@@ -259,8 +250,8 @@ static bool is_mark_due(const struct disk *disk)
 
 static void job_done_watermark(struct disk *disk)
 {
-    if (disk->job_error != 0) {
-        disk_fail(disk, "writing the watermark failed", strerror(disk->job_error));
+    if (disk->job_failure.text[0] != '\0') {
+        disk_fail(disk, "writing the watermark failed", disk->job_failure.text);
         return;
     }
     disk->watermark_sequence++;
@@ -293,8 +284,8 @@ static void on_work_done(uv_work_t *work, int status)
         job_done_watermark(disk);
         break;
     case JOB_MARK:
-        if (disk->job_mark_failure.text[0] != '\0') {
-            disk_fail(disk, "marking the log failed", disk->job_mark_failure.text);
+        if (disk->job_failure.text[0] != '\0') {
+            disk_fail(disk, "marking the log failed", disk->job_failure.text);
         }
         break;
     case JOB_SPACE:
@@ -463,9 +454,9 @@ void disk_note_mark(struct disk *disk, enum disk_mark mark, bool set)
     }
 }
 
-bool disk_is_marking(const struct disk *disk)
+bool disk_is_marking(struct disk *disk)
 {
-    return is_mark_due(disk) || disk->job == JOB_MARK;
+    return is_mark_due(disk) || disk->job == JOB_MARK || disk_failure(disk) != NULL;
 }
 
 uint64_t disk_oldest_write(const struct disk *disk)
@@ -709,6 +700,9 @@ static void disk_continue_close(struct disk *disk)
     if (watermark_behind(disk) && !disk->failure_met) {
         job_start(disk, JOB_WATERMARK);
         return;
+    }
+    if (disk->failure_met && !disk->failure_reported && atomic_load(&disk->runs)) {
+        disk_report(disk, disk->failure_text); /* on_failure is not called during a close */
     }
     raft_uv_close(&disk->io);
     disk_snapshot_remove_temp(disk);

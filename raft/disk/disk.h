@@ -156,7 +156,7 @@ enum disk_mark {
     DISK_MARK_DISPUTED,    /* The table differs from a voter's, and either may be the right one. */
 };
 
-/* disk_marked() returns true if the mark's file exists, or if that can't be determined.
+/* disk_marked() returns true if the mark was set when the directory was opened, or has been since.
  * disk_mark_store() durably sets or clears the mark, and may return STATUS_IO. */
 bool disk_marked(const struct disk *disk, enum disk_mark mark);
 NODISCARD enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
@@ -169,8 +169,8 @@ void disk_note_incomplete(struct disk *disk, bool incomplete);
  * failure stops the node, and disk_close() waits for all changes. */
 void disk_note_mark(struct disk *disk, enum disk_mark mark, bool set);
 
-/* Returns true while a change of a mark is not durable yet. */
-bool disk_is_marking(const struct disk *disk);
+/* Returns true while a change of a mark is not durable yet, and after any failure. */
+bool disk_is_marking(struct disk *disk);
 
 /* Starts libraft's disk backend on `loop`, and stores the raft_io for guard_create() in *out_io.
  * The loop is borrowed until disk_close() calls back. The reserve file (space set aside for a full
@@ -217,6 +217,11 @@ const char *disk_slow_work(const struct disk *disk);
 /* Returns true if the reserve file (space set aside for a full disk) exists, which means that the
  * disk had room to spare at the last check. */
 bool disk_has_reserve(const struct disk *disk);
+
+/* Returns the line that describes the disk's first fatal failure, or NULL if there was none. A
+ * caller whose start of libraft has failed reports this line, since libraft's own may lack the file
+ * and the error. */
+const char *disk_failure(struct disk *disk);
 
 /* Returns a sentence that says why `task` is failing, or NULL if it is not. The string is valid
  * until the loop runs again. */

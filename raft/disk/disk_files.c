@@ -222,7 +222,12 @@ static enum status identity_decode(const char *text, size_t len, struct disk_ide
  * interrupted. Libraft creates no file before the identity is on disk. */
 static enum status expect_no_log(const struct disk *disk, struct disk_detail *detail)
 {
-    if (faccessat(disk->dir_fd, "raft-new", F_OK, 0) == 0) {
+    bool is_recovering;
+    enum status status = disk_file_exists(disk->dir_fd, "raft-new", &is_recovering, detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (is_recovering) {
         disk_say(detail,
                  "identity: missing, since a recovery was interrupted: repeat the recovery");
         return STATUS_CORRUPT;
@@ -233,13 +238,14 @@ static enum status expect_no_log(const struct disk *disk, struct disk_detail *de
     if (dir == NULL) {
         return errno == ENOENT ? STATUS_OK : disk_failed(detail, "open", path);
     }
-    enum status status = STATUS_OK;
+    errno = 0;
     for (struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
         if (entry->d_name[0] != '.') {
             disk_say(detail, "identity: missing, but there is a log: raft/%s", entry->d_name);
             status = STATUS_CORRUPT;
         }
     }
+    status = status == STATUS_OK && errno != 0 ? disk_failed(detail, "read", path) : status;
     (void)closedir(dir);
     return status;
 }
@@ -355,12 +361,12 @@ static int closed_end(struct disk *disk, uint64_t *out_end)
     return code;
 }
 
-int disk_watermark_write(struct disk *disk)
+enum status disk_watermark_write(struct disk *disk, struct disk_detail *out_detail)
 {
     struct watermark *watermark = &disk->job_watermark;
     uint64_t end;
     if (closed_end(disk, &end) != 0) {
-        return -1;
+        return disk_failed(out_detail, "list or sync", "raft/");
     }
     end = max_u64(end, disk->watermark.closed); /* a segment may have been lost */
     /* Entries after the watermark may still be truncated. */
@@ -369,8 +375,9 @@ int disk_watermark_write(struct disk *disk)
     uint8_t slot[WATERMARK_SLOT_LEN];
     watermark_encode(sequence, watermark, slot);
     bytes_store_u32(slot + WATERMARK_TAG_AT, disk_owner_tag(disk));
-    return write_synced(disk->watermark_fd, slot, sizeof(slot),
-                        (off_t)(sequence % 2 * WATERMARK_SLOT_STEP));
+    int code = write_synced(disk->watermark_fd, slot, sizeof(slot),
+                            (off_t)(sequence % 2 * WATERMARK_SLOT_STEP));
+    return code == 0 ? STATUS_OK : disk_failed(out_detail, "write", "watermark");
 }
 
 uint64_t disk_watermark(const struct disk *disk)
@@ -420,6 +427,27 @@ static enum status watermark_load(struct disk *disk, struct disk_detail *detail)
     return STATUS_OK;
 }
 
+/* For a directory without a watermark file, which is created before the identity and the log. An
+ * identity without a term may then be that of a voter, which must not vote or bootstrap a second
+ * time. A log is marked as incomplete, since nothing shows how far it should reach. */
+static enum status watermark_check_absence(struct disk *disk, struct disk_detail *detail)
+{
+    bool has_identity;
+    bool has_term = true;
+    enum status status = disk_file_exists(disk->dir_fd, "identity", &has_identity, detail);
+    if (status == STATUS_OK && has_identity) {
+        status = disk_file_exists(disk->dir_fd, "raft/metadata1", &has_term, detail);
+    }
+    if (status == STATUS_OK && !has_term) {
+        disk_say(detail, "watermark and raft/metadata1: missing, so this node may have lost "
+                         "its votes and its log; replace it, with an empty directory");
+        return STATUS_CORRUPT;
+    }
+    status = status == STATUS_OK ? expect_no_log(disk, detail) : status;
+    return status == STATUS_CORRUPT ? disk_mark_store(disk, DISK_MARK_INCOMPLETE, true, detail)
+                                    : status;
+}
+
 /* Opens and loads the watermark file, which says how far the log is on disk and committed. A new
  * one is allocated at its full length, so that writing it never needs space. */
 static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
@@ -433,28 +461,22 @@ static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
         return disk_failed(detail, "stat", "watermark");
     }
     if (info.st_size < (off_t)(2 * WATERMARK_SLOT_STEP)) {
-        /* The file is created before the identity and the log. An identity without it and without
-         * a term may be that of a voter, which must not vote or bootstrap a second time. */
-        if (faccessat(disk->dir_fd, "identity", F_OK, 0) == 0 &&
-            faccessat(disk->dir_fd, "raft/metadata1", F_OK, 0) != 0 && errno == ENOENT) {
-            disk_say(detail, "watermark and raft/metadata1: missing, so this node may have lost "
-                             "its votes and its log; replace it, with an empty directory");
-            return STATUS_CORRUPT;
-        }
-        /* If a log exists without the file, nothing shows how far that log should reach. */
-        struct disk_detail ignored;
-        if (expect_no_log(disk, &ignored) == STATUS_CORRUPT) {
-            enum status status = disk_mark_store(disk, DISK_MARK_INCOMPLETE, true, detail);
-            if (status != STATUS_OK) {
-                return status;
-            }
+        enum status status = watermark_check_absence(disk, detail);
+        if (status != STATUS_OK) {
+            return status;
         }
         errno = posix_fallocate(disk->watermark_fd, 0, 2 * WATERMARK_SLOT_STEP);
-        if (errno != 0 || fsync(disk->watermark_fd) != 0 || fsync(disk->dir_fd) != 0) {
+        if (errno != 0) {
             return disk_failed(detail, "allocate", "watermark");
         }
     }
-    return watermark_load(disk, detail);
+    enum status status = watermark_load(disk, detail);
+    /* The start that created the file may have ended before its sync. */
+    if (status == STATUS_OK && disk->watermark_sequence == 0 &&
+        (fsync(disk->watermark_fd) != 0 || fsync(disk->dir_fd) != 0)) {
+        return disk_failed(detail, "sync", "watermark or its directory");
+    }
+    return status;
 }
 
 /* --- marks ------------------------------------------------------------------------------------ */
@@ -484,10 +506,20 @@ static int sync_raft_dir(const struct disk *disk)
     return code;
 }
 
+static enum status marks_load(struct disk *disk, struct disk_detail *detail)
+{
+    enum status status = STATUS_OK;
+    for (enum disk_mark mark = 0; mark <= DISK_MARK_DISPUTED && status == STATUS_OK; mark++) {
+        bool is_set;
+        status = disk_file_exists(disk->dir_fd, mark_name(mark), &is_set, detail);
+        atomic_fetch_or(&disk->marks, (unsigned)is_set << mark);
+    }
+    return status;
+}
+
 bool disk_marked(const struct disk *disk, enum disk_mark mark)
 {
-    struct stat info;
-    return fstatat(disk->dir_fd, mark_name(mark), &info, 0) == 0 || errno != ENOENT;
+    return (atomic_load(&disk->marks) & 1u << mark) != 0;
 }
 
 /* Durably sets or clears `mark` by creating or removing its file. The file is empty, so that a full
@@ -502,11 +534,14 @@ enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
             return disk_failed(out_detail, "make", name);
         }
         (void)close(fd);
-    } else if (unlinkat(disk->dir_fd, name, 0) != 0 && errno != ENOENT) {
+        atomic_fetch_or(&disk->marks, 1u << mark);
+    } else if (unlinkat(disk->dir_fd, name, 0) == 0 || errno == ENOENT) {
+        atomic_fetch_and(&disk->marks, ~(1u << mark));
+    } else {
         return disk_failed(out_detail, "remove", name);
     }
     int code = strchr(name, '/') != NULL ? sync_raft_dir(disk) : fsync(disk->dir_fd);
-    return code == 0 ? STATUS_OK : disk_failed(out_detail, "sync", disk->dir);
+    return code == 0 ? STATUS_OK : disk_failed(out_detail, "sync the directory of", name);
 }
 
 static enum status on_loss(void *ctx, struct disk_detail *out_detail)
@@ -627,6 +662,7 @@ static enum status disk_create(const char *dir,
     } else {
         (void)snprintf(disk->dir, sizeof(disk->dir), "%s", dir);
         status = open_dir(disk, out_detail);
+        status = status == STATUS_OK ? marks_load(disk, out_detail) : status;
     }
     if (status != STATUS_OK) {
         disk_free(disk);
@@ -692,4 +728,13 @@ void disk_fail(struct disk *disk, const char *what, const char *why)
         (void)uv_async_send(&disk->failure_async);
     }
     hold_thread(disk);
+}
+
+const char *disk_failure(struct disk *disk)
+{
+    CHECK(disk->started);
+    uv_mutex_lock(&disk->failure_mutex);
+    bool has_failed = disk->failure_met;
+    uv_mutex_unlock(&disk->failure_mutex);
+    return has_failed ? disk->failure_text : NULL;
 }

@@ -158,12 +158,12 @@ struct disk {
     raft_term next_term; /* The term that the next set_vote writes. */
     struct term_write term;
 
+    atomic_uint marks; /* The marks that are stored: a bit for each enum disk_mark. */
     /* The marks that have yet to be set, and to be cleared: a bit for each enum disk_mark. */
     unsigned marks_to_set;
     unsigned marks_to_clear;
     enum disk_mark job_mark;
     bool job_sets_mark;
-    struct disk_detail job_mark_failure;
 
     struct barriers barriers;
     bool cutting; /* True while the thread pool truncates the log. */
@@ -174,6 +174,8 @@ struct disk {
     uv_work_t work;
     enum job_kind job; /* The job that is running in the thread pool, or JOB_NONE. */
     int job_error;     /* The errno with which the last job failed; 0 if it succeeded. */
+    /* Why a write of the watermark or of a mark has failed; empty while none has. */
+    struct disk_detail job_failure;
     struct watermark job_watermark;
     uint64_t job_free_len;
     disk_close_cb close_cb;
@@ -269,8 +271,8 @@ void disk_fail(struct disk *disk, const char *what, const char *why);
 
 /* Durably writes disk->job_watermark (how far the log is on disk and committed) over the older of
  * the watermark file's two records. The caller sets its `index`; this function computes `closed`,
- * the part that is in closed segments. Runs in the thread pool. Returns 0, or -1 with errno. */
-int disk_watermark_write(struct disk *disk);
+ * the part that is in closed segments. Runs in the thread pool. */
+NODISCARD enum status disk_watermark_write(struct disk *disk, struct disk_detail *out_detail);
 
 /* Stores the path of the raft/ subdirectory, which holds libraft's files, in `out_path`. */
 void disk_raft_path(const struct disk *disk, char out_path[PATH_LEN_MAX + 8]);

@@ -12,6 +12,7 @@
 #include "raft/disk/disk_internal.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -53,6 +54,7 @@ enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_de
     }
     enum status status = STATUS_OK;
     bool has_own = false;
+    errno = 0;
     for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
         if (strcmp(entry->d_name, own) == 0) {
             has_own = true;
@@ -62,13 +64,18 @@ enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_de
             status = STATUS_CORRUPT;
         }
     }
+    status = status == STATUS_OK && errno != 0 ? disk_failed(out_detail, "read", path) : status;
     (void)closedir(dir);
+    char outside[NAME_LEN];
+    name_outside(&disk->owner, outside);
+    bool had_own = false;
+    if (status == STATUS_OK && !has_own) {
+        status = disk_file_exists(disk->dir_fd, outside, &had_own, out_detail);
+    }
     if (status != STATUS_OK) {
         return status;
     }
-    char outside[NAME_LEN];
-    name_outside(&disk->owner, outside);
-    if (!has_own && faccessat(disk->dir_fd, outside, F_OK, 0) == 0) {
+    if (had_own) {
         disk_say(out_detail, "raft/%s is missing: raft/ was emptied, or is another node's; " ADVICE,
                  own);
         return STATUS_CORRUPT;

@@ -22,6 +22,7 @@
 #include "fsm/base/units.h"
 #include "raft/disk/disk_internal.h"
 #include "raft/fsck/fsck_internal.h"
+#include "raft/wrap/last_error.h"
 
 #define SNAPSHOTS_RETAINED 2u
 
@@ -37,6 +38,9 @@ static void on_put_done(struct raft_io_snapshot_put *put, int status)
     disk->put_outer = NULL;
     if (status == RAFT_IOERR && !disk->put_installs && atomic_load(&disk->put_retained_old)) {
         status = 0;
+    }
+    if (status == RAFT_IOERR) {
+        last_error_get(LAST_ERROR_KIND_SNAPSHOT, disk->io.errmsg, sizeof disk->io.errmsg);
     }
     if (status == 0) {
         disk_retries_succeed(disk->retries, DISK_TASK_SNAPSHOT);

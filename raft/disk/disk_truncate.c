@@ -2,10 +2,10 @@
  * not have.
  *
  * In the pool, libraft lists the segments and rewrites the one that contains the truncation point.
- * If it can't read the directory or that segment, it reports nothing, and appends after entries
- * that should be gone. The next start would then give the later entries wrong indexes. So the
- * linker routes those calls through this file (`--wrap`, CMakeLists.txt), and a failure stops the
- * node before anything is written.
+ * If either fails, it reports nothing, and appends after entries that should be gone. The next
+ * start would then give the later entries wrong indexes. So the linker routes those calls through
+ * this file and disk_load.c (`--wrap`, CMakeLists.txt), and a failure stops the node before
+ * anything is written.
  *
  * A trace message on the same thread, just before the call, identifies the disk.
  *
@@ -27,8 +27,10 @@
 /* The linker redirects libraft's calls that truncate and list segments to the on_ wrappers, which
  * report failures. The real_ functions are the originals. libraft's structs are private, hence the
  * void pointers. */
-int on_cut(void *uv, void *segment, raft_index index) __asm__("__wrap_uvSegmentTruncate");
-int real_cut(void *uv, void *segment, raft_index index) __asm__("__real_uvSegmentTruncate");
+int on_cut(struct raft_io **uv, void *segment,
+           raft_index index) __asm__("__wrap_uvSegmentTruncate");
+int real_cut(struct raft_io **uv, void *segment,
+             raft_index index) __asm__("__real_uvSegmentTruncate");
 int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
             uv_fs_cb cb) __asm__("__wrap_uv_fs_scandir");
 int real_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
@@ -98,9 +100,10 @@ enum status disk_segments_remove(const struct disk *disk, raft_index after, raft
             continue;
         }
         /* The pruning may remove the same file. */
-        if ((unlinkat(check.dir, segment->name, 0) != 0 && errno != ENOENT) ||
-            (segment->last >= ordered && fsync(check.dir) != 0)) {
+        if (unlinkat(check.dir, segment->name, 0) != 0 && errno != ENOENT) {
             status = check_failed(&check, "remove", segment->name);
+        } else if (segment->last >= ordered && fsync(check.dir) != 0) {
+            status = check_failed(&check, "sync", path);
         }
     }
     (void)close(check.dir);
@@ -108,10 +111,10 @@ enum status disk_segments_remove(const struct disk *disk, raft_index after, raft
     return status;
 }
 
-__attribute__((used)) int on_cut(void *uv, void *segment, raft_index index)
+__attribute__((used)) int on_cut(struct raft_io **uv, void *segment, raft_index index)
 {
     int code = real_cut(uv, segment, index);
-    end_call(code, raft_strerror(code));
+    end_call(code, (*uv)->errmsg);
     return code;
 }
 
@@ -124,8 +127,6 @@ __attribute__((used)) int on_scan(uv_loop_t *loop, uv_fs_t *request, const char 
         end_call(UV_EIO, why.text);
         return UV_EIO;
     }
-    int count = real_scan(loop, request, path, flags, cb);
-    int code = count < 0 ? count : 0;
-    end_call(code, code == 0 ? "" : uv_strerror(code));
-    return count;
+    cut_disk = NULL;
+    return real_scan(loop, request, path, flags, cb); /* disk_load.c reports a failure */
 }

@@ -5,6 +5,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <uv.h>
 
 void disk_say(struct disk_detail *detail, const char *format, ...)
 {
@@ -19,4 +21,18 @@ enum status disk_failed(struct disk_detail *detail, const char *what, const char
     enum status status = errno == ENOSPC || errno == EDQUOT ? STATUS_DISK_FULL : STATUS_IO;
     disk_say(detail, "%s %s: %s", what, name, strerror(errno));
     return status;
+}
+
+enum status disk_file_exists(int dir_fd, const char *name, bool *out_exists,
+                             struct disk_detail *detail)
+{
+    struct stat about;
+    *out_exists = fstatat(dir_fd, name, &about, 0) == 0;
+    return *out_exists || errno == ENOENT ? STATUS_OK : disk_failed(detail, "stat", name);
+}
+
+bool disk_text_blames_device(const char *text)
+{
+    return strstr(text, strerror(EIO)) != NULL || strstr(text, uv_strerror(UV_EIO)) != NULL ||
+           strstr(text, strerror(ENOSPC)) != NULL || strstr(text, uv_strerror(UV_ENOSPC)) != NULL;
 }

@@ -11,4 +11,13 @@ __attribute__((format(printf, 2, 3))) void disk_say(struct disk_detail *detail, 
  * for lack of space, otherwise STATUS_IO. */
 enum status disk_failed(struct disk_detail *detail, const char *what, const char *name);
 
+/* Stores in *out_exists whether the directory `dir_fd` has a file `name`. Only ENOENT means that it
+ * has none; any other error is returned as by disk_failed(). */
+NODISCARD enum status disk_file_exists(int dir_fd, const char *name, bool *out_exists,
+                                       struct disk_detail *detail);
+
+/* Returns true if the message `text` reports EIO or a lack of space, in the words of libc or of
+ * libuv. Libraft passes an error on only as such a text. */
+bool disk_text_blames_device(const char *text);
+
 #endif

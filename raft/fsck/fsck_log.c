@@ -158,13 +158,17 @@ static void plan_padding(struct check *check, const struct segment *segment, con
 
 /* Examines the end of an open segment of `len` bytes, in which only zeros follow the last batch.
  * Libraft takes fewer zeros than a batch's preamble for a read error. */
-static void scan_open_end(struct check *check, const struct segment *segment, size_t len,
-                          struct segment_scan *scan)
+static enum status scan_open_end(struct check *check, const struct segment *segment, size_t len,
+                                 struct segment_scan *scan)
 {
     char note[CLOSING_NOTE_NAME_LEN];
     closing_note_name(segment->name, len, note);
     size_t spare_len = len - scan->valid_len;
-    if (spare_len == 0 && scan->truncated && faccessat(check->dir, note, F_OK, 0) == 0) {
+    bool has_note = false;
+    enum status status = spare_len == 0 && scan->truncated
+                             ? disk_file_exists(check->dir, note, &has_note, check->detail)
+                             : STATUS_OK;
+    if (has_note) {
         scan->truncated = false;
         plan_padding(check, segment, "the node was stopped while it closed this segment");
         /* The note must outlast the short segment, so its removal moves behind the padding. */
@@ -177,6 +181,7 @@ static void scan_open_end(struct check *check, const struct segment *segment, si
             scan->why = "the file has stray bytes after its last batch";
         }
     }
+    return status;
 }
 
 static enum status scan_segment(struct check *check, const struct segment *segment, uint64_t index,
@@ -192,8 +197,8 @@ static enum status scan_segment(struct check *check, const struct segment *segme
     size_t end = segment->open ? nonzero_end(&content, scan.valid_len) : content.len;
     scan.damage_len = end - scan.valid_len;
     scan.truncated = segment->open && content.len < check->options->segment_len;
-    if (segment->open && scan.damage_len == 0) {
-        scan_open_end(check, segment, content.len, &scan);
+    if (status == STATUS_OK && segment->open && scan.damage_len == 0) {
+        status = scan_open_end(check, segment, content.len, &scan);
     }
     scan.damaged = scan.damage_len > 0;
     free(content.base);

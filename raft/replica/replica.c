@@ -573,8 +573,11 @@ static enum status start_raft(struct replica *replica, bool bootstrap, char *out
     if (rv != 0 || guard_failed(replica->guard)) {
         /* The files were checked before, so that this is a disk that fails in this very moment. */
         bool known = replica->opening_status != STATUS_OK;
-        (void)snprintf(out_why, WHY_LEN, "%.*s", (int)(WHY_LEN - 1),
-                       known ? replica->opening_detail : raft->errmsg);
+        const char *why = replica->disk != NULL ? disk_failure(replica->disk) : NULL;
+        if (why == NULL) {
+            why = known ? replica->opening_detail : raft->errmsg;
+        }
+        (void)snprintf(out_why, WHY_LEN, "%.*s", (int)(WHY_LEN - 1), why);
         return known ? replica->opening_status : status_from_raft(rv);
     }
     raft_set_heartbeat_timeout(raft, REPLICA_HEARTBEAT_MS);

@@ -1,4 +1,5 @@
-/* Replaces libraft's file functions to handle three cases that it does not expect.
+/* Replaces libraft's file functions to handle three cases that it does not expect, and to keep
+ * the reasons of the failures that it reports without one.
  *
  * A file is already gone. disk_prune.c removes old files on one pool thread while libraft may list
  * or remove the same ones on another, as when it installs a snapshot. Libraft would treat a missing
@@ -15,6 +16,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <raft.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -35,6 +37,12 @@ int on_allocate(const char *dir, const char *name, size_t len, int *out_fd,
                 char *errmsg) __asm__("__wrap_UvFsAllocateFile");
 int real_allocate(const char *dir, const char *name, size_t len, int *out_fd,
                   char *errmsg) __asm__("__real_UvFsAllocateFile");
+int on_sync_dir(const char *dir, char *errmsg) __asm__("__wrap_UvFsSyncDir");
+int real_sync_dir(const char *dir, char *errmsg) __asm__("__real_UvFsSyncDir");
+int on_overwrite(const char *dir, const char *name, const struct raft_buffer *bytes,
+                 char *errmsg) __asm__("__wrap_UvFsMakeOrOverwriteFile");
+int real_overwrite(const char *dir, const char *name, const struct raft_buffer *bytes,
+                   char *errmsg) __asm__("__real_UvFsMakeOrOverwriteFile");
 int on_set_direct(int fd) __asm__("__wrap_UvOsSetDirectIo");
 int real_set_direct(int fd) __asm__("__real_UvOsSetDirectIo");
 
@@ -72,7 +80,33 @@ __attribute__((used)) int on_allocate(const char *dir, const char *name, size_t 
         (void)unlink(path);
     }
     int code = real_allocate(dir, name, len, out_fd, errmsg);
-    last_error_set(LAST_ERROR_KIND_SEGMENT, code != 0 ? errmsg : "its directory can't be synced");
+    if (code != 0) {
+        last_error_set(LAST_ERROR_KIND_SEGMENT, errmsg);
+    }
+    return code;
+}
+
+/* Records why a sync of raft/ has failed. Libraft syncs it for a new segment or a snapshot, and
+ * drops the reason in both cases. */
+__attribute__((used)) int on_sync_dir(const char *dir, char *errmsg)
+{
+    int code = real_sync_dir(dir, errmsg);
+    if (code != 0) {
+        last_error_set(LAST_ERROR_KIND_SEGMENT, errmsg);
+        last_error_set(LAST_ERROR_KIND_SNAPSHOT, errmsg);
+    }
+    return code;
+}
+
+/* Adds the reason if the file of the term and the vote can't be opened. Libraft gives none. */
+__attribute__((used)) int on_overwrite(const char *dir, const char *name,
+                                       const struct raft_buffer *bytes, char *errmsg)
+{
+    char why[RAFT_ERRMSG_BUF_SIZE] = "";
+    int code = real_overwrite(dir, name, bytes, why);
+    if (code != 0) {
+        (void)snprintf(errmsg, sizeof why, "%s", why[0] != '\0' ? why : strerror(errno));
+    }
     return code;
 }
 
@@ -80,8 +114,8 @@ __attribute__((used)) int on_allocate(const char *dir, const char *name, size_t 
  * or without it. */
 __attribute__((used)) int on_set_direct(int fd)
 {
-    int code = real_set_direct(fd);
-    return code == -EINVAL || code == -EOPNOTSUPP ? 0 : code;
+    (void)real_set_direct(fd);
+    return 0;
 }
 
 /* Returns true if the segment file exists and was never written to. A written segment begins with

@@ -1,9 +1,9 @@
 /* Why a function that replaces one of libraft's has failed.
  *
- * Libraft reports that it retries, but not why. The function that failed, on any thread, leaves the
- * reason here, and the loop fetches it. Those functions are not told which node they work for, so
- * there is one slot for each kind in a process: when two of its nodes fail in the same moment, one
- * may give the other's reason. */
+ * Libraft reports that it retries or has failed, but not why. The function that failed, on any
+ * thread, leaves the reason here, and the loop fetches it. Those functions are not told which node
+ * they work for, so there is one slot for each kind in a process: when two of its nodes fail in the
+ * same moment, one may give the other's reason. */
 #ifndef RAFT_WRAP_LAST_ERROR_H_
 #define RAFT_WRAP_LAST_ERROR_H_
 
@@ -14,6 +14,8 @@ enum last_error_kind {
     LAST_ERROR_KIND_SNAPSHOT,
     /* The error occurred while libraft created the next log segment. */
     LAST_ERROR_KIND_SEGMENT,
+    /* The error occurred while libraft wrote entries to the log. */
+    LAST_ERROR_KIND_LOG,
     LAST_ERROR_KIND_COUNT,
 };
 

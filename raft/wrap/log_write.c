@@ -23,16 +23,20 @@
  * than raft/fsck allows. */
 #include <errno.h>
 #include <liburing.h>
+#include <limits.h>
 #include <linux/aio_abi.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "fsm/base/units.h"
+#include "raft/wrap/last_error.h"
 
 #define ZEROS_LEN   (128u * 1024u)
 #define ZEROS_ALIGN 4096u /* The buffer alignment that direct I/O needs. */
@@ -70,6 +74,7 @@ static ssize_t write_durably(const struct iocb *request, const struct iovec *par
 static bool is_unsupported(int error);
 static int wait_for_ring(struct write_context *context, struct io_uring_cqe **out_done);
 static int fetch(struct write_context *context, struct io_event *out_event);
+static void note_result(const struct iocb *request, int64_t result);
 
 /* The result of this thread's last synchronous log write (write_now()), kept until libraft fetches
  * it through on_getevents(). `obj` is 0 if there is none. */
@@ -189,6 +194,9 @@ static void write_now(struct write_context *context, const struct iocb *request)
     }
     written = (struct io_event){
         .data = request->aio_data, .obj = (uintptr_t)request, .res = len < 0 ? -errno : len};
+    if (request->aio_lio_opcode == IOCB_CMD_PWRITEV) {
+        note_result(request, written.res);
+    }
 }
 
 static uint64_t end_of(const struct iocb *request)
@@ -276,7 +284,23 @@ static int fetch(struct write_context *context, struct io_event *out_event)
         out_event->res = -EAGAIN;
         context->asks_ring = false;
     }
+    note_result(request, out_event->res);
     io_uring_cqe_seen(&context->ring, done);
     context->under_way = false;
     return 1;
+}
+
+/* Records the file and the error if a write has failed or fallen short. Libraft names neither. */
+static void note_result(const struct iocb *request, int64_t result)
+{
+    if (result == (int64_t)end_of(request) - request->aio_offset) {
+        return;
+    }
+    char text[PATH_MAX];
+    char path[PATH_MAX] = "";
+    (void)snprintf(text, sizeof text, "/proc/self/fd/%u", request->aio_fildes);
+    const char *name = readlink(text, path, sizeof path - 1) > 0 ? strrchr(path, '/') : NULL;
+    (void)snprintf(text, sizeof text, "raft%.64s: %s", name != NULL ? name : "/open-*",
+                   result < 0 ? strerror((int)-result) : "short write");
+    last_error_set(LAST_ERROR_KIND_LOG, text);
 }
