@@ -1,4 +1,4 @@
-/* Where the log continues after a recovery or a restore.
+/* Where the log and the token counter continue after a recovery or a restore.
  *
  * A late write carries an index or a term from before it was sent (node/dispatch/order/README.md).
  * The lost log may have gone further than the state that is left. If the new log used those numbers
@@ -8,7 +8,7 @@
 #ifndef RAFT_RECOVERY_LOG_GAP_H_
 #define RAFT_RECOVERY_LOG_GAP_H_
 
-#include <stdint.h>
+#include "fsm/codec/types.h"
 
 /* The least gap between indexes: ten days at 10,000 entries a second.
  *
@@ -25,6 +25,16 @@
  * takes this step at once, so it must stay far below the step that fsck takes for damage. */
 #define LOG_GAP_TERMS (UINT64_C(1) << 14)
 
+/* The gap between tokens, where the wall clock does not make one. Origins come from the token
+ * counter too, and a sidecar keeps one of the lost log. If another node drew it again, the
+ * sidecar's callers would get that node's stored results. */
+#define LOG_GAP_TOKENS (UINT64_C(1) << 33)
+
+/* A double holds every token below this. The gap uses at most one part in LOG_GAP_ROOM_PARTS of the
+ * tokens that are left below it, or beyond it of those below TOKEN_FLOOR_MAX. */
+#define LOG_GAP_TOKEN_EXACT (UINT64_C(1) << 53)
+#define LOG_GAP_ROOM_PARTS  16u
+
 /* Returns the first index of the new log, for a state that ends at `last_index`.
  *
  * The same state may be restored again after the first new log is lost too. So the place within the
@@ -34,6 +44,27 @@ static inline uint64_t log_gap_first_index(uint64_t last_index, uint64_t token_f
 {
     uint64_t span = last_index / LOG_GAP_INDEXES + 2;
     return span * LOG_GAP_INDEXES + token_floor / LOG_GAP_TOKENS_PER_INDEX % LOG_GAP_INDEXES;
+}
+
+/* Returns the value from which the token counter goes on, or 0 if `floor` is too low for a state
+ * that ends at `last_index` and `last_token`.
+ *
+ * A floor from the wall clock gets no gap, so that the clock stays above the tokens for the next
+ * loss. Nor is a floor too low if only the gaps of earlier losses can have passed it. */
+static inline uint64_t log_gap_token_floor(uint64_t last_index, uint64_t last_token, uint64_t floor,
+                                           bool is_from_clock)
+{
+    uint64_t loss_count = last_index / (2 * LOG_GAP_INDEXES);
+    if (floor <= sub_or_zero_u64(last_token, loss_count * LOG_GAP_TOKENS) ||
+        last_token >= TOKEN_FLOOR_MAX) {
+        return 0;
+    }
+    if (floor > last_token && is_from_clock) {
+        return floor;
+    }
+    uint64_t start = max_u64(floor, last_token + 1);
+    uint64_t room = (start <= LOG_GAP_TOKEN_EXACT ? LOG_GAP_TOKEN_EXACT : TOKEN_FLOOR_MAX) - start;
+    return start + min_u64(LOG_GAP_TOKENS, room / LOG_GAP_ROOM_PARTS);
 }
 
 #endif

@@ -13,7 +13,7 @@
  *
  * The token counter is raised to a floor, which must be above every token that the old cluster may
  * have issued: Unix milliseconds times 1,024. A floor that is not above the table's last token is
- * refused. The log continues after a gap (log_gap.h).
+ * refused. The log and the counter continue after a gap; log_gap.h has the exact rules.
  *
  * If either operation is interrupted, the directory starts as it was, or refuses to start until the
  * operation is repeated. */
@@ -49,6 +49,7 @@ struct recovery_found {
 
 struct recovery_options {
     uint64_t token_floor;
+    bool is_floor_from_clock; /* False if the operator gave the floor, which then gets a gap. */
     /* A restore drops the access tokens unless this is set, since an old snapshot may hold revoked
      * ones. */
     bool keep_access_tokens;

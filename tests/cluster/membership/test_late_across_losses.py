@@ -44,9 +44,9 @@ def is_held(node):
         return api.retry(lambda: api.owner_of("k")) is not None
 
 
-def recover(cluster, node):
+def recover(cluster, node, *options):
     code, found = cluster.cli_json(node, "cluster", "recover", "--data", node.data, "--yes-i-know",
-                                   "--force")
+                                   "--force", *options)
     check(code == 0, f"recover: exit {code}: {found}")
     cluster.restart(node)
 
@@ -159,11 +159,11 @@ def freeze(node):
     wait_until(is_stopped, "the node has stopped")
 
 
-def lose_voters(cluster, survivor, sidecar):
+def lose_voters(cluster, survivor, sidecar, *options):
     for node in cluster.up():
         if node is not sidecar:
             node.kill()
-    recover(cluster, survivor)
+    recover(cluster, survivor, *options)
 
 
 def await_following(sidecar):
@@ -193,6 +193,43 @@ def case_late_release_at_a_sidecar():
         control = connect(stack, sidecar, token_file, tls=False)
         check(control.post("release", **LOCK).status == 200, "the control is refused")
         check(not is_held(survivor), "the control has ended nothing")
+
+
+@pytest.mark.parametrize("above", [1, 2 ** 40], ids=["next", "control"])
+def case_origin_of_a_lost_log(above):
+    """A sidecar keeps an origin that the survivor has missed. Bob asks there for Alice's key.
+
+    The tokens are ahead of the clock, and the floor is that far `above` the survivor's last."""
+    with Cluster(3, options=HTTP, ready=False) as cluster:
+        cluster.found("--token-floor", str(2 ** 52))
+        for node in cluster.nodes[1:]:
+            node.start(join=cluster.entrance(cluster.nodes[0]))
+        cluster.wait_ready()
+        wait_until(lambda: cluster.count_voters() == 3, "three voters")
+        survivor = cluster.followers()[0]
+        wait_reported(cluster)
+        for node in cluster.nodes:
+            write_entries(node, 1)  # so each has its origin
+        token = invite(cluster, cluster.leader())
+        cluster.digests()
+        last_token = survivor.status()["token"]
+        survivor.kill()
+        with cluster.leader().api() as api:
+            for key in ("lost-1", "lost-2"):  # the new counter passes two before its first origin
+                api.take(key, owner="other", ttl_ms=TTL_MS)
+        sidecar = Sidecar(cluster, token)
+        sidecar.join()
+        write_entries(sidecar, 1)
+        freeze(sidecar)
+        lose_voters(cluster, survivor, sidecar, "--token-floor", str(last_token + above))
+        with survivor.api() as api:
+            api.retry(lambda: api.take("first", owner="alice", ttl_ms=TTL_MS))
+            alice = api.claim(**LOCK, ttl_ms=TTL_MS)
+        check(alice["outcome"] == "GRANTED" and alice["token"] < 2 ** 53, f"Alice: {alice}")
+        await_following(sidecar)
+        with sidecar.api() as api:
+            bob = api.retry(lambda: api.claim("k", owner="bob", ttl_ms=TTL_MS))
+        check(bob["outcome"] == "HELD", f"Bob: {bob}, after Alice: {alice}")
 
 
 def case_late_redis_release_at_a_sidecar():

@@ -1,5 +1,6 @@
 /* What tenured does to files: which words it takes, what it answers people and programs, and its
  * exit codes. What becomes of the files is test_recovery's. */
+#include "node/os/wall_clock.h"
 #include "node/server/offline.h"
 
 #include <stdio.h>
@@ -243,6 +244,57 @@ UNIT_WITH(test_offline__restores_then_recovers, set_up, tear_down)
     expect(place->out, "\"recovered\": true, \"left_behind\": []}");
     assert_int_equal(run_on(place, "--inspect %s", place->data), NODE_EXIT_STOPPED);
     expect(place->out, "generation: 2\n");
+}
+
+#define MARGIN (UINT64_C(1) << 33)
+#define EXACT  (UINT64_C(1) << 53)
+
+/* Runs the restore, or the recovery, and returns the token that it prints. A floor of 0 is none. */
+static uint64_t token_after(struct place *place, bool is_restore, uint64_t floor)
+{
+    char option[64] = "";
+    char line[600];
+    if (floor != 0) {
+        (void)snprintf(option, sizeof option, " --token-floor %llu", (unsigned long long)floor);
+    }
+    (void)snprintf(line, sizeof line, "%s%s %s %s%s", is_restore ? "--restore " : "--yes-i-know",
+                   is_restore ? place->snapshot : "", is_restore ? "--data" : "--recover",
+                   place->data, option);
+    assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
+    expect(place->out, "\ntoken: ");
+    return strtoull(strstr(place->out, "\ntoken: ") + strlen("\ntoken: "), NULL, 10);
+}
+
+UNIT_WITH(test_offline__a_floor_by_hand_gets_a_margin, set_up, tear_down)
+{
+    struct place *place = *state;
+    uint64_t token = token_after(place, true, 1001);
+    assert_true(token > 1001 + MARGIN);
+    for (uint64_t floor = 2000; floor <= 4000; floor += 1000) { /* only margins have passed these */
+        uint64_t next = token_after(place, false, floor);
+        assert_true(next > token + MARGIN);
+        token = next;
+    }
+    assert_int_equal(run_on(place, "--recover %s --yes-i-know --token-floor 1", place->data),
+                     NODE_EXIT_CONFIG);
+    token = token_after(place, false, 0); /* the control: the wall clock's floor gets none */
+    assert_true(token <= token_floor_now() + 1);
+    token = token_after(place, false, token + 1);
+    assert_true(token > token_floor_now());
+    assert_true(token_after(place, false, 0) > token + MARGIN);
+}
+
+UNIT_WITH(test_offline__the_margin_shrinks_before_a_bound, set_up, tear_down)
+{
+    struct place *place = *state;
+    assert_in_range(token_after(place, true, EXACT - 16 * MARGIN), EXACT - 15 * MARGIN,
+                    EXACT - 15 * MARGIN + 1);
+    assert_in_range(token_after(place, false, EXACT - 16000), EXACT - 15000, EXACT - 14999);
+    /* An origin and a grant follow, whose token is the last one below 2^53. */
+    assert_int_equal(token_after(place, false, EXACT - 4), EXACT - 3);
+    assert_true(token_after(place, false, EXACT + 1) > EXACT + MARGIN);
+    assert_true(token_after(place, false, TOKEN_FLOOR_MAX - 1000) < TOKEN_FLOOR_MAX);
+    assert_int_equal(token_after(place, false, TOKEN_FLOOR_MAX), TOKEN_FLOOR_MAX + 1);
 }
 
 UNIT_WITH(test_offline__a_restore_first_warns_of_the_old_cluster, set_up, tear_down)

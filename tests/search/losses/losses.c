@@ -6,6 +6,7 @@
  * saved state, or to a later one. The rules are those of docs/protocol.md and docs/backup.md:
  *
  *   - P5: the tokens of a key grow.
+ *   - With BY_HAND: an origin is above all that were opened before, also in a lost log.
  *   - P13: a release that Alice has given up ends no lease that she was granted or renewed later.
  *     It carries the index of her last reply, as over HTTP, or a channel, which she closes.
  *   - 1.3, "All keys": renew_all names each lease that Alice has lost, or says list_again.
@@ -16,7 +17,8 @@
  * (node.c). One row finds that limit.
  *
  * Assumed: the wall clock gives a token floor above all earlier tokens, and a second passes between
- * two losses. A late release arrives within DELAY_ENTRIES_MAX entries.
+ * two losses. With BY_HAND the floor is just above the last token that a command has shown to the
+ * operator. A late release arrives within DELAY_ENTRIES_MAX entries.
  * Left out: the files (tests/raft/recovery), terms and the Redis port's counts (tests/cluster),
  * settles, permits and queues; release_all and purge; late calls other than a release of one key.
  * Each row bounds the calls before the save, in the lost log, and after a loss. */
@@ -35,6 +37,8 @@
 #define TOKENS_PER_S      1024000u
 #define DELAY_ENTRIES_MAX 1000000u
 #define KEY_COUNT         2u
+
+#define BY_HAND (1u << STEP_COUNT) /* among the steps of a row: the operator gives the floor */
 
 #define RULE_LATE         "a late release ends no later lease"
 #define RULE_LATE_CHANNEL "a channel that was opened in the lost log stays closed"
@@ -105,7 +109,9 @@ struct callers {
     uint64_t loss_ms;
     uint64_t origin;
     uint64_t sequence;
+    uint64_t highest_origin;
     uint64_t highest_token[KEY_COUNT];
+    uint64_t printed_token; /* by the last recovery or restore with a floor by hand */
 
     /* What Alice has been told. */
     uint64_t believed_token[KEY_COUNT];
@@ -321,8 +327,13 @@ static void lose_state(struct table *table, bool is_restore)
     } else {
         op.identity.generation++;
     }
-    uint64_t index = log_gap_first_index(fsm_index(table->fsm), op.token_floor);
-    CHECK(table_run_at(table, index, &op)->status == STATUS_OK);
+    bool is_by_hand = (bounds->steps & BY_HAND) != 0;
+    uint64_t last_index = fsm_index(table->fsm);
+    uint64_t last_token = fsm_token(table->fsm);
+    uint64_t floor = is_by_hand ? max_u64(last_token, callers->printed_token) + 1 : op.token_floor;
+    op.token_floor = log_gap_token_floor(last_index, last_token, floor, !is_by_hand);
+    CHECK(table_run_at(table, log_gap_first_index(last_index, floor), &op)->status == STATUS_OK);
+    callers->printed_token = is_by_hand ? fsm_token(table->fsm) : 0;
     check_survivors(table->fsm, is_restore);
     callers->loss_ms = fsm_clock_ms(table->fsm);
 
@@ -376,6 +387,11 @@ static void store(struct table *table)
 {
     table_store(table->fsm, &world.present);
     fsm_destroy(table->fsm);
+    if ((bounds->steps & BY_HAND) != 0 && callers->origin == 0 && table->origin != 0) {
+        search_require(table->origin > callers->highest_origin, "an origin never repeats");
+        search_reach(callers->highest_origin != 0 && callers->loss_count == 2, "origin reopened");
+        callers->highest_origin = table->origin;
+    }
     callers->origin = table->origin;
     callers->sequence = table->sequence;
 }
@@ -478,6 +494,11 @@ int main(int argc, char **argv)
          SEARCH_TIER_CI,
          BOUNDS(INDEXES, {1, 2, 3}, 2, NULL),
          {"refused after two losses", "release served"},
+         NULL},
+        {"origins",
+         SEARCH_TIER_CI,
+         BOUNDS(BY_HAND | WITH(STEP_RELEASE) | WITH(STEP_AGE), {1, 5, 2}, 2, NULL),
+         {"origin reopened"},
          NULL},
         {"limit-lost-channel",
          SEARCH_TIER_CI,
