@@ -62,8 +62,9 @@ static const struct item offline_options[] = {
                        "repairs the leftovers of a crash there, as a start would. Same as "
                        "`tenure snapshot inspect`."},
     {"--recover DIR", "After a lost quorum, turn the stopped node in DIR into a cluster of one. "
-                      "Preview with --dry-run, confirm with --yes-i-know; --force skips the check "
-                      "that the quorum is really lost. Same as `tenure cluster recover`."},
+                      "Preview with --dry-run, confirm with --yes-i-know; --force skips the checks "
+                      "that the quorum is really lost and that the table does not differ. Same as "
+                      "`tenure cluster recover`."},
     {"--restore FILE", "Bootstrap a new cluster from a snapshot, in an empty data directory. Stop "
                        "every node of the old cluster before you start it. Same "
                        "as `tenure snapshot restore`."},

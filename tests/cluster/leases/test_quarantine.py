@@ -1,6 +1,5 @@
 """What a node whose state differs does across restarts and changes of the voters: P10."""
 import os
-import subprocess
 import time
 
 import pytest
@@ -245,7 +244,29 @@ def case_recovery_removes_the_mark():
             _, found = cluster.cli_json(node, "cluster", "recover", "--dry-run", "--data",
                                         node.data)
             check(found.get("state_differs", False) == (node is wrong), f"the dry run: {found}")
-        done = subprocess.run([cluster.program("tenure"), "cluster", "recover", "--yes-i-know",
-                               "--data", wrong.data], capture_output=True, text=True, check=False)
-        check(done.returncode == 0, f"{done}")
+        check(recover(cluster, wrong, "--yes-i-know", "--force")[0] == 0, "it is not recovered")
         cluster.restart(wrong)
+
+
+def recover(cluster, node, *options):
+    code, out, err = cluster.cli(node, "cluster", "recover", "--data", node.data, *options)
+    return code, out + err
+
+
+@pytest.mark.parametrize("name", ["quarantined", "disputed"])
+def case_recovery_refuses_a_marked_node(name):
+    """The control is a survivor without the mark."""
+    with Cluster(3) as cluster:
+        marked, sound, _ = cluster.nodes
+        for node in cluster.nodes:
+            node.kill()
+        open(mark(marked, name), "x", encoding="ascii").close()
+        code, said = recover(cluster, marked, "--yes-i-know")
+        check(code == 3 and "table differs" in said and "--force" in said, f"exit {code}: {said}")
+        _, said = recover(cluster, marked, "--dry-run")
+        for words in ("generation: 1\n", "would_refuse: this node's table differs", "Leave out"):
+            check(words in said, f"the dry run lacks {words!r}: {said}")
+        check("would_refuse" not in recover(cluster, sound, "--dry-run")[1], "the control")
+        check(recover(cluster, sound, "--yes-i-know")[0] == 0, "the control is refused")
+        check(recover(cluster, marked, "--yes-i-know", "--force")[0] == 0, "--force is refused")
+        cluster.restart(marked)
