@@ -25,6 +25,7 @@ RULE_WAIT = (
 )
 RULE_FROM = "must be what a node has said as resume"
 RULE_DEADLINE = "must be an instant of CLOCK_BOOTTIME in ns, at most 60000 ms ahead"
+RULE_MARK = "must be spelt with its leading !"
 
 _KEY: Map = {"key": "k"}
 _TAKE: Map = {"owner": A, "ttl_ms": TTL_MS, "key": "k"}
@@ -137,6 +138,12 @@ INVALID: list[tuple[str, Map, str, str, str]] = [
     ("cluster_replace", {"force": True}, "force", "true", RULE_NOT_HERE),
     ("cluster_leave", {"node_id": 7}, "node_id", "7", RULE_NOT_HERE),
     ("status", {"node_id": 1}, "node_id", "1", RULE_NOT_HERE),
+    ("take", {**_TAKE, "permits": [{"key": "s", "limit": 2}]}, "!permits", "permits", RULE_MARK),
+    ("take", {**_TAKE, "channel": 7}, "!channel", "channel", RULE_MARK),
+    ("hello", {"token": "a secret"}, "!token", "token", RULE_MARK),
+    ("status", {"new_root": True}, "!new_root", "new_root", RULE_MARK),
+    ("claim", {"owner": A, "ttl_ms": TTL_MS, "keys": [{"key": "k", "permits": []}]}, "!permits",
+     "permits", RULE_MARK),
 ]
 
 

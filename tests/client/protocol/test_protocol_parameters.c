@@ -130,6 +130,36 @@ UNIT_WITH(test_protocol__unknown_names_are_ignored_unless_they_insist, bed_set_u
     assert_int_equal(bed_decode(bed), STATUS_INCOMPATIBLE);
 }
 
+/* Decodes a `renew` that has `name` among its parameters, or in the map of one of its keys. */
+static enum status decode_name(struct protocol_bed *bed, const char *name, bool in_key)
+{
+    msgpack_packer packer = bed_begin(bed, "renew", 1);
+    if (in_key) {
+        bed_pack_str(&packer, "keys");
+        msgpack_pack_array(&packer, 1);
+        msgpack_pack_map(&packer, 1);
+    }
+    bed_pack_str(&packer, name);
+    bed_pack_str(&packer, "a secret");
+    return bed_decode(bed);
+}
+
+UNIT_WITH(test_protocol__a_name_without_its_mark_is_invalid, bed_set_up, bed_tear_down)
+{
+    struct protocol_bed *bed = *state;
+    static const char *const marked[] = {"!permits", "!channel", "!token", "!new_root"};
+    for (int in_key = 0; in_key <= 1; in_key++) {
+        for (size_t i = 0; i < sizeof marked / sizeof *marked; i++) {
+            assert_int_equal(decode_name(bed, marked[i] + 1, in_key), STATUS_INVALID);
+            assert_string_equal(bed->violation.field, marked[i]);
+            assert_string_equal(bed->violation.value, marked[i] + 1);
+        }
+        assert_int_equal(decode_name(bed, "tokens", in_key), STATUS_OK);
+        assert_int_equal(decode_name(bed, "wner", in_key), STATUS_OK);
+        assert_int_equal(decode_name(bed, "", in_key), STATUS_OK);
+    }
+}
+
 UNIT_WITH(test_protocol__at_most_64_parameters, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;

@@ -36,6 +36,7 @@ RULE_DEADLINE = "must be an instant of CLOCK_BOOTTIME in ns, at most 60000 ms ah
 RULE_VERSION = "must be a whole number in 0..4294967295"
 RULE_ONCE = "must be named once"
 RULE_UNKNOWN_NAME = "is required by the caller and unknown to protocol version 1"
+RULE_MARK = "must be spelt with its leading !"
 RULE_UNKNOWN_METHOD = "is no method of protocol version 1"
 RULE_METHOD_TEXT = "must be the name of a method"
 RULE_PARAMETERS = "must be a map of at most 64 names"
@@ -348,9 +349,11 @@ def _parameter(name: bytes) -> _Parameter | None:
 
 
 def _once(name: bytes, parameter: _Parameter | None, seen: set[bytes]) -> None:
-    """Notes the name; refuses one that stands twice, or that must be known and is not."""
+    """Notes the name; refuses one that stands twice, lacks its "!", or must be known and is not."""
     if parameter is None and name.startswith(b"!"):
         raise _incompatible("parameters", name, RULE_UNKNOWN_NAME)
+    if name in (b"permits", b"channel", b"token", b"new_root"):
+        raise invalid("!" + name.decode(), name, RULE_MARK)
     if name in seen:
         if parameter is None:
             raise invalid("parameters", name, RULE_ONCE)
