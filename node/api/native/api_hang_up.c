@@ -66,6 +66,7 @@ void api_conn_on_hang_up(struct port_client *client)
 void api_conn_on_closing(struct port_client *client)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
+    conn->written = conn_written(client->conn);
     if (!list_linked(&conn->hung_up)) {
         list_append(&conn->api->hung_up, &conn->hung_up);
     }

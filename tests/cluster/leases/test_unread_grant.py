@@ -4,6 +4,7 @@ The node takes back a grant whose reply it cannot write. Until the connection cl
 whether the caller will still read that reply.
 """
 import contextlib
+import ctypes
 import os
 import socket
 import subprocess
@@ -12,11 +13,12 @@ import time
 import msgpack
 import pytest
 
-from harness import Cluster, Skip, check
+from harness import Cluster, Skip, check, wait_until
 
 DEADLINE_MS = 1500
 # More than a socket holds, and less than the 1 MiB of unread replies at which a node stops reading.
 FILLING_LEN = 700_000
+SYS_PIDFD_GETFD = 438  # on every architecture
 
 
 def fill(api):
@@ -53,6 +55,62 @@ def case_unread_grant(connection, is_told_hers, is_hers):
         full.close()
         lease = other.owner_of("k")  # A node looks for hang-ups before it serves a request.
         check(bool(lease) == is_hers, f"after the close, the key has {lease}")
+
+
+def shrink_send_buffer(api):
+    """Gives the node's end of the connection Linux's least send buffer, as a host with a small
+    net.core.wmem_default would."""
+    api.status()  # The node has accepted the connection.
+    pid, name = api.peer_pid(), b"\0tenure-test-" + os.urandom(8).hex().encode()
+    api.socket.bind(name)
+    with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
+        pidfd = os.pidfd_open(pid)
+        stack.callback(os.close, pidfd)
+        for number in os.listdir(f"/proc/{pid}/fd"):
+            copy = ctypes.CDLL(None).syscall(SYS_PIDFD_GETFD, pidfd, int(number), 0)
+            if copy < 0:
+                continue
+            stack.callback(os.close, copy)
+            with contextlib.suppress(OSError):
+                end = socket.socket(fileno=copy)
+                stack.callback(end.detach)
+                if end.getpeername() == name:
+                    end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
+                    return
+    raise Skip("the kernel lends no descriptor of the node")
+
+
+def claim_and_hang_up(node, other, keys, read_count):
+    """Claims all keys at once, empties the full socket `read_count` times, and closes. Returns the
+    keys whose grants arrived whole."""
+    with node.api() as api:
+        shrink_send_buffer(api)
+        count = other.result("count")["count"] + len(keys)
+        asked = {api.send("claim", key=key, owner="alice", ttl_ms=600_000): key for key in keys}
+        wait_until(lambda: other.result("count")["count"] == count, "the claims are granted")
+        for _ in range(read_count):
+            api.unpacker.feed(api.socket.recv(1 << 20))
+            other.status()  # Meanwhile the node fills the socket again.
+        api.socket.shutdown(socket.SHUT_RDWR)  # From now on nothing more can come.
+        while data := api.socket.recv(1 << 20):
+            api.unpacker.feed(data)
+        return {asked[number] for _, number, _, result in api.unpacker
+                if result["outcomes"][0]["outcome"] == "GRANTED"}
+
+
+def case_grants_read_from_a_full_socket_stay():
+    """Alice keeps every grant that she has read. The control: the node takes back all others."""
+    with Cluster(1) as cluster, cluster.nodes[0].api() as other:
+        other.retry(lambda: other.take("first", owner="alice", ttl_ms=600_000))
+        for read_count in range(4):
+            keys = [f"k{read_count}-{number}" for number in range(250)]
+            read = claim_and_hang_up(cluster.nodes[0], other, keys, read_count)
+            check(0 < len(read) < len(keys), f"the socket was not full: {len(read)} grants came")
+            free = {key for key, outcome in
+                    zip(keys, other.many("claim", keys, owner="bob", ttl_ms=600_000))
+                    if outcome["outcome"] == "GRANTED"}
+            check(not read & free, f"Bob gets {len(read & free)} of the {len(read)} keys of Alice")
+            check(len(read | free) == len(keys), "a grant that Alice could not read stays")
 
 
 def case_command_leaves_no_grant_unread():
