@@ -48,7 +48,8 @@ struct term_write {
     uv_work_t work;
     raft_term term;
     raft_id vote;
-    int code;        /* Libraft's result, valid once the write has ended. */
+    int code;                          /* Libraft's result, valid once the write has ended. */
+    char errmsg[RAFT_ERRMSG_BUF_SIZE]; /* A copy, since any other failure overwrites libraft's. */
     uint64_t ticket; /* Its serial number for the watchdog; 0 once it has ended. */
 };
 

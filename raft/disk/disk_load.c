@@ -56,14 +56,15 @@ __attribute__((used)) int on_list(struct raft_io **uv, void **snapshots, size_t 
                                   void **segments, size_t *segment_count, char *errmsg)
 {
     struct disk *disk = disk_of_backend(uv);
-    if (real_list(uv, snapshots, snapshot_count, segments, segment_count, errmsg) != 0) {
-        disk_fail(disk, "listing raft/ failed", errmsg);
-    } else if (disk_failure(disk) == NULL) {
-        return 0;
-    } else {
+    if (real_list(uv, snapshots, snapshot_count, segments, segment_count, errmsg) == 0) {
+        if (disk_failure(disk) == NULL) {
+            return 0;
+        }
         raft_free(*snapshots);
         raft_free(*segments);
     }
+    /* Also after an earlier failure: this blocks a pool thread, whose error libraft would drop. */
+    disk_fail(disk, "listing raft/ failed", errmsg);
     *snapshots = NULL;
     *segments = NULL;
     (void)snprintf(errmsg, RAFT_ERRMSG_BUF_SIZE, "%.255s", disk_failure(disk));

@@ -4,6 +4,8 @@
  * term, and set_vote writes both. Once the node runs, it starts that in the pool and answers
  * RAFT_BUSY. The guard repeats the calls until it gets the result (guard_term.c). Only these
  * functions use libraft's copy of the term and the vote. */
+#include <string.h>
+
 #include "fsm/base/list.h"
 #include "raft/disk/disk_internal.h"
 
@@ -41,6 +43,9 @@ static void on_work(uv_work_t *work)
     struct disk *disk = CONTAINER_OF(work, struct disk, term.work);
     added_vote = disk->term.vote;
     disk->term.code = disk->raft_set_term(&disk->io, disk->term.term);
+    if (disk->term.code != 0) {
+        memcpy(disk->term.errmsg, disk->io.errmsg, sizeof disk->term.errmsg);
+    }
     CHECK(added_vote == 0); /* a build without the redirection would lose votes */
 }
 
@@ -67,8 +72,12 @@ static int set_vote(struct raft_io *io, raft_id vote)
     if (write->ticket != 0) {
         return RAFT_BUSY;
     }
-    if (write->code != 0 || (write->term == disk->next_term && write->vote == vote)) {
+    if (write->code != 0) {
+        memcpy(io->errmsg, write->errmsg, sizeof io->errmsg);
         return write->code;
+    }
+    if (write->term == disk->next_term && write->vote == vote) {
+        return 0;
     }
     write->term = disk->next_term;
     write->vote = vote;

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <uv.h>
 
 void disk_say(struct disk_detail *detail, const char *format, ...)
 {
@@ -29,10 +28,4 @@ enum status disk_file_exists(int dir_fd, const char *name, bool *out_exists,
     struct stat about;
     *out_exists = fstatat(dir_fd, name, &about, 0) == 0;
     return *out_exists || errno == ENOENT ? STATUS_OK : disk_failed(detail, "stat", name);
-}
-
-bool disk_text_blames_device(const char *text)
-{
-    return strstr(text, strerror(EIO)) != NULL || strstr(text, uv_strerror(UV_EIO)) != NULL ||
-           strstr(text, strerror(ENOSPC)) != NULL || strstr(text, uv_strerror(UV_ENOSPC)) != NULL;
 }

@@ -16,8 +16,4 @@ enum status disk_failed(struct disk_detail *detail, const char *what, const char
 NODISCARD enum status disk_file_exists(int dir_fd, const char *name, bool *out_exists,
                                        struct disk_detail *detail);
 
-/* Returns true if the message `text` reports EIO or a lack of space, in the words of libc or of
- * libuv. Libraft passes an error on only as such a text. */
-bool disk_text_blames_device(const char *text);
-
 #endif

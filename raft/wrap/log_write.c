@@ -300,7 +300,8 @@ static void note_result(const struct iocb *request, int64_t result)
     char path[PATH_MAX] = "";
     (void)snprintf(text, sizeof text, "/proc/self/fd/%u", request->aio_fildes);
     const char *name = readlink(text, path, sizeof path - 1) > 0 ? strrchr(path, '/') : NULL;
-    (void)snprintf(text, sizeof text, "raft%.64s: %s", name != NULL ? name : "/open-*",
-                   result < 0 ? strerror((int)-result) : "short write");
+    (void)snprintf(text, sizeof text, "%s (raft%.64s)",
+                   result < 0 ? strerror((int)-result) : "short write",
+                   name != NULL ? name : "/open-*");
     last_error_set(LAST_ERROR_KIND_LOG, text);
 }

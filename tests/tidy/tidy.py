@@ -35,7 +35,7 @@ TOP = {"CHANGELOG.md", "CMakeLists.txt", "CMakePresets.json", "CONTRIBUTING.md",
        "client", "deploy", "docs", "fsm", "node", "raft", "scripts", "tests"}
 # Functions whose signature somebody else decides: libraft's raft_io.load has seven parameters.
 IMPOSED = {"request_on_access", "on_query_pair", "on_tls_message", "guard_io_load", "fake_load",
-           "no_disk_load", "on_keep_trailing", "load_and_check"}
+           "no_disk_load", "on_keep_trailing", "load_and_check", "on_list", "real_list"}
 
 BANNED = re.compile(
     r"(?<![\w.>])(strcpy|strcat|sprintf|vsprintf|strtok|atoi|rand|time|gettimeofday|sleep|usleep"

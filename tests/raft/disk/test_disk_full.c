@@ -31,7 +31,7 @@ static void write_beyond_a_limit(void *arg)
     while (node->failures == 0 && uv_hrtime() - begin_ns < ms_to_ns(10000)) {
         (void)uv_run(&node->loop, UV_RUN_ONCE);
     }
-    CHECK(node->failures == 1 && strstr(node->failure, "retry failed write") != NULL);
+    CHECK(node->failures == 1 && strstr(node->failure, "short write (raft/open-1)") != NULL);
     CHECK(uv_hrtime() - begin_ns < ms_to_ns(1000));
     bed_run_ms(node, 300); /* L6: libraft's own retry never comes */
     CHECK(node->failures == 1);
