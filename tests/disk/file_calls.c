@@ -2,16 +2,20 @@
 #include "tests/disk/file_calls.h"
 
 #include <dirent.h>
+#include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
 #include <uv.h>
 
 #include "raft/disk/disk_internal.h"
+#include "tests/disk/failures.h"
 #include "tests/disk/pool.h"
 #include "tests/disk/power.h"
 #include "tests/disk/world.h"
@@ -33,11 +37,8 @@ void file_calls_kill_before(unsigned count)
     calls.kill_countdown = count;
 }
 
-static const char *base_name(const char *path)
-{
-    const char *slash = strrchr(path, '/');
-    return slash != NULL ? slash + 1 : path;
-}
+/* Calls a function of power.h, whose own file calls must not fail. */
+#define NOTE(call) (failures_suspend(true), call, failures_suspend(false))
 
 /* Lets the job pause and the node die. Returns false in the parent. */
 static bool before_change(const char *call, const char *path)
@@ -56,23 +57,25 @@ static bool before_change(const char *call, const char *path)
 static bool before_change_of(const char *call, int fd)
 {
     char path[PATH_MAX];
-    ssize_t len = 0;
+    path[0] = '\0';
     if (world->verbose) {
-        char link[32];
-        (void)snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-        len = readlink(link, path, sizeof path - 1);
+        path_of(fd, path);
     }
-    path[len > 0 ? len : 0] = '\0';
     return before_change(call, path);
 }
 
 /* --- names ------------------------------------------------------------------------------------ */
 
-static void before_open(int dir, const char *name, int flags)
+/* These `before_` functions return false if the call is to fail. */
+static bool before_open(int dir, const char *name, int flags)
 {
-    if ((flags & (O_CREAT | O_TRUNC)) != 0 && before_change("create", name)) {
-        power_note_open(dir, name, flags);
+    if (fails((flags & O_CREAT) != 0 ? CALL_KIND_CREATE : CALL_KIND_OPEN, name)) {
+        return false;
     }
+    if ((flags & (O_CREAT | O_TRUNC)) != 0 && before_change("create", name)) {
+        NOTE(power_note_open(dir, name, flags));
+    }
+    return true;
 }
 
 WRAP(int, openat, int dir, const char *name, int flags, ...)
@@ -81,8 +84,7 @@ WRAP(int, openat, int dir, const char *name, int flags, ...)
     va_start(args, flags);
     mode_t mode = (flags & O_CREAT) != 0 ? va_arg(args, mode_t) : 0;
     va_end(args);
-    before_open(dir, name, flags);
-    return real_openat(dir, name, flags, mode);
+    return before_open(dir, name, flags) ? real_openat(dir, name, flags, mode) : -1;
 }
 
 WRAP(int, open, const char *path, int flags, ...)
@@ -98,21 +100,36 @@ WRAP(int, uv_fs_open, uv_loop_t *loop, uv_fs_t *request, const char *path, int f
      uv_fs_cb cb)
 {
     pool_pause();
-    before_open(AT_FDCWD, path, flags);
-    return real_uv_fs_open(loop, request, path, flags, mode, cb);
+    return before_open(AT_FDCWD, path, flags)
+               ? real_uv_fs_open(loop, request, path, flags, mode, cb)
+               : -errno;
 }
 
-static void before_rename(int from_dir, const char *from, int to_dir, const char *to)
+WRAP(int, mkdirat, int dir, const char *name, mode_t mode)
 {
-    if (before_change("rename to", to)) {
-        power_note_rename(from_dir, from, to_dir, to);
+    return fails(CALL_KIND_CREATE, name) ? -1 : real_mkdirat(dir, name, mode);
+}
+
+WRAP(int, mkdir, const char *path, mode_t mode)
+{
+    return on_mkdirat(AT_FDCWD, path, mode);
+}
+
+static bool before_rename(int from_dir, const char *from, int to_dir, const char *to)
+{
+    if (fails(CALL_KIND_RENAME, strstr(from, "tmp-") != NULL ? to : from)) {
+        return false;
     }
+    if (before_change("rename to", to)) {
+        NOTE(power_note_rename(from_dir, from, to_dir, to));
+    }
+    return true;
 }
 
 WRAP(int, renameat, int from_dir, const char *from, int to_dir, const char *to)
 {
-    before_rename(from_dir, from, to_dir, to);
-    return real_renameat(from_dir, from, to_dir, to);
+    return before_rename(from_dir, from, to_dir, to) ? real_renameat(from_dir, from, to_dir, to)
+                                                     : -1;
 }
 
 WRAP(int, rename, const char *from, const char *to)
@@ -123,14 +140,18 @@ WRAP(int, rename, const char *from, const char *to)
 WRAP(int, uv_fs_rename, uv_loop_t *loop, uv_fs_t *request, const char *from, const char *to,
      uv_fs_cb cb)
 {
-    before_rename(AT_FDCWD, from, AT_FDCWD, to);
-    return real_uv_fs_rename(loop, request, from, to, cb);
+    return before_rename(AT_FDCWD, from, AT_FDCWD, to)
+               ? real_uv_fs_rename(loop, request, from, to, cb)
+               : -errno;
 }
 
 WRAP(int, unlinkat, int dir, const char *name, int flags)
 {
+    if (fails(CALL_KIND_UNLINK, name)) {
+        return -1;
+    }
     if (before_change("unlink", name)) {
-        power_note_unlink(dir, name);
+        NOTE(power_note_unlink(dir, name));
     }
     return real_unlinkat(dir, name, flags);
 }
@@ -142,64 +163,84 @@ WRAP(int, unlink, const char *path)
 
 /* --- sizes and bytes -------------------------------------------------------------------------- */
 
-static void before_write(const char *call, int fd)
+static bool before_write(enum call_kind kind, int fd)
 {
-    if (before_change_of(call, fd)) {
-        power_note_write(fd);
+    if (before_change_of(kind == CALL_KIND_RESIZE ? "resize" : "write", fd)) {
+        NOTE(power_note_write(fd));
     }
+    return !fails_at(kind, fd);
 }
 
 WRAP(int, ftruncate, int fd, off_t len)
 {
-    before_write("truncate", fd);
-    return real_ftruncate(fd, len);
+    return before_write(CALL_KIND_RESIZE, fd) ? real_ftruncate(fd, len) : -1;
 }
 
 WRAP(int, uv_fs_ftruncate, uv_loop_t *loop, uv_fs_t *request, uv_file fd, int64_t len, uv_fs_cb cb)
 {
-    before_write("truncate", fd);
-    return real_uv_fs_ftruncate(loop, request, fd, len, cb);
+    return before_write(CALL_KIND_RESIZE, fd) ? real_uv_fs_ftruncate(loop, request, fd, len, cb)
+                                              : -errno;
 }
 
 WRAP(int, posix_fallocate, int fd, off_t offset, off_t len)
 {
-    before_write("allocate", fd);
-    return real_posix_fallocate(fd, offset, len);
+    return before_write(CALL_KIND_RESIZE, fd) ? real_posix_fallocate(fd, offset, len) : errno;
+}
+
+/* raft/fsck calls this only to wait, and changes nothing. */
+WRAP(int, fallocate, int fd, int mode, off_t offset, off_t len)
+{
+    return fails_at(CALL_KIND_RESIZE, fd) ? -1 : real_fallocate(fd, mode, offset, len);
+}
+
+/* Libraft's probe of the file system, whose file has no name. */
+WRAP(ssize_t, write, int fd, const void *bytes, size_t len)
+{
+    return fails_at(CALL_KIND_WRITE, fd) ? -1 : real_write(fd, bytes, len);
 }
 
 WRAP(ssize_t, pwrite, int fd, const void *bytes, size_t len, off_t offset)
 {
-    before_write("write", fd);
-    return real_pwrite(fd, bytes, len, offset);
+    return before_write(CALL_KIND_WRITE, fd) ? real_pwrite(fd, bytes, len, offset) : -1;
 }
 
 WRAP(int, uv_fs_write, uv_loop_t *loop, uv_fs_t *request, uv_file fd, const uv_buf_t *parts,
      unsigned count, int64_t offset, uv_fs_cb cb)
 {
-    before_write("write", fd);
-    return real_uv_fs_write(loop, request, fd, parts, count, offset, cb);
+    return before_write(CALL_KIND_WRITE, fd)
+               ? real_uv_fs_write(loop, request, fd, parts, count, offset, cb)
+               : -errno;
 }
 
-/* A write of the log, which syncs itself. */
+/* A write of the log, which syncs itself. It can fail before or after its bytes have arrived. */
 WRAP(ssize_t, pwritev2, int fd, const struct iovec *parts, int count, off_t offset, int flags)
 {
-    before_write("write", fd);
+    if (!before_write(CALL_KIND_WRITE, fd)) {
+        return -1;
+    }
     ssize_t len = real_pwritev2(fd, parts, count, offset, flags & ~RWF_DSYNC);
     if (calls.ends_in_power_cut) {
         (void)before_change_of("end the write of", fd);
     }
+    if (fails_at(CALL_KIND_SYNC, fd)) {
+        return -1;
+    }
     if ((flags & RWF_DSYNC) != 0) {
-        power_note_sync(fd);
+        NOTE(power_note_sync(fd));
     }
     return len;
 }
 
-/* --- syncs ------------------------------------------------------------------------------------ */
+/* --- syncs and closes ------------------------------------------------------------------------- */
 
 WRAP(int, fsync, int fd)
 {
-    if (before_change_of("sync", fd)) {
-        power_note_sync(fd);
+    bool is_intercepted = before_change_of("sync", fd);
+    if (fails_at(CALL_KIND_SYNC, fd)) {
+        return -1;
+    }
+    if (is_intercepted) {
+        NOTE(power_note_sync(fd));
     }
     return 0;
 }
@@ -213,7 +254,7 @@ WRAP(int, uv_fs_fsync, uv_loop_t *loop, uv_fs_t *request, uv_file fd, uv_fs_cb c
 {
     (void)request;
     CHECK(loop == NULL && cb == NULL);
-    return on_fsync(fd);
+    return on_fsync(fd) == 0 ? 0 : -errno;
 }
 
 WRAP(int, uv_fs_fdatasync, uv_loop_t *loop, uv_fs_t *request, uv_file fd, uv_fs_cb cb)
@@ -221,12 +262,101 @@ WRAP(int, uv_fs_fdatasync, uv_loop_t *loop, uv_fs_t *request, uv_file fd, uv_fs_
     return on_uv_fs_fsync(loop, request, fd, cb);
 }
 
+/* As in Linux, a close that fails has still released the descriptor. */
+WRAP(int, close, int fd)
+{
+    bool has_failed = fd >= 0 && fails_at(CALL_KIND_CLOSE, fd);
+    return real_close(fd) == 0 && !has_failed ? 0 : -1;
+}
+
+WRAP(int, uv_fs_close, uv_loop_t *loop, uv_fs_t *request, uv_file fd, uv_fs_cb cb)
+{
+    int error = fd >= 0 && fails_at(CALL_KIND_CLOSE, fd) ? errno : 0;
+    int code = real_uv_fs_close(loop, request, fd, cb);
+    errno = error;
+    return error != 0 ? -error : code;
+}
+
+/* --- locks, flags and free space -------------------------------------------------------------- */
+
+WRAP(int, flock, int fd, int operation)
+{
+    return fails_at(CALL_KIND_CONTROL, fd) ? -1 : real_flock(fd, operation);
+}
+
+/* F_GETFL does not reach the file system, and so never fails. */
+WRAP(int, fcntl, int fd, int command, int flags)
+{
+    return command == F_SETFL && fails_at(CALL_KIND_CONTROL, fd) ? -1
+                                                                 : real_fcntl(fd, command, flags);
+}
+
+WRAP(int, fstatvfs, int fd, struct statvfs *out_about)
+{
+    return fails_at(CALL_KIND_CONTROL, fd) ? -1 : real_fstatvfs(fd, out_about);
+}
+
 /* --- reads, whose results may be out of date when they are used ------------------------------- */
 
 WRAP(int, uv_fs_stat, uv_loop_t *loop, uv_fs_t *request, const char *path, uv_fs_cb cb)
 {
     pool_pause();
-    return real_uv_fs_stat(loop, request, path, cb);
+    return fails(CALL_KIND_STAT, path) ? -errno : real_uv_fs_stat(loop, request, path, cb);
+}
+
+WRAP(int, stat, const char *path, struct stat *out_about)
+{
+    return fails(CALL_KIND_STAT, path) ? -1 : real_stat(path, out_about);
+}
+
+WRAP(int, fstat, int fd, struct stat *out_about)
+{
+    return fails_at(CALL_KIND_STAT, fd) ? -1 : real_fstat(fd, out_about);
+}
+
+WRAP(int, faccessat, int dir, const char *name, int mode, int flags)
+{
+    return fails(CALL_KIND_STAT, name) ? -1 : real_faccessat(dir, name, mode, flags);
+}
+
+WRAP(int, access, const char *path, int mode)
+{
+    return on_faccessat(AT_FDCWD, path, mode, 0);
+}
+
+WRAP(ssize_t, read, int fd, void *bytes, size_t len)
+{
+    return fails_at(CALL_KIND_READ, fd) ? -1 : real_read(fd, bytes, len);
+}
+
+WRAP(ssize_t, pread, int fd, void *bytes, size_t len, off_t offset)
+{
+    return fails_at(CALL_KIND_READ, fd) ? -1 : real_pread(fd, bytes, len, offset);
+}
+
+/* The product wraps this function already, so this definition hides libuv's instead. */
+int uv_fs_scandir(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags, uv_fs_cb cb)
+{
+    union {
+        void *symbol;
+        __typeof__(uv_fs_scandir) *call;
+    } real = {.symbol = dlsym(RTLD_NEXT, "uv_fs_scandir")};
+    return fails(CALL_KIND_LIST, path) ? -errno : real.call(loop, request, path, flags, cb);
+}
+
+WRAP(DIR *, opendir, const char *path)
+{
+    return fails(CALL_KIND_LIST, path) ? NULL : real_opendir(path);
+}
+
+/* Only the end of a listing fails, since a file system may give the names in any order. */
+WRAP(struct dirent *, readdir, DIR *dir)
+{
+    struct dirent *entry = real_readdir(dir);
+    if (entry == NULL) {
+        (void)fails_at(CALL_KIND_LIST, dirfd(dir));
+    }
+    return entry;
 }
 
 WRAP(int, closedir, DIR *dir)
@@ -256,7 +386,7 @@ WRAP(enum status, fsck, const char *dir, const struct fsck_options *options,
 WRAP(int, fstatat, int dir, const char *name, struct stat *out_about, int flags)
 {
     pool_pause();
-    int code = real_fstatat(dir, name, out_about, flags);
+    int code = fails(CALL_KIND_STAT, name) ? -1 : real_fstatat(dir, name, out_about, flags);
     if (code == 0 && strncmp(name, "open-", 5) == 0 &&
         out_about->st_size == (off_t)world->segment_len) {
         out_about->st_size = SEGMENT_LEN;

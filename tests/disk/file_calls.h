@@ -2,7 +2,8 @@
  *
  * A job of the pool may pause before each call. The node may be killed before each call that
  * changes a file's name, size or bytes, or syncs it, in a job and on the loop. power.h learns of
- * each such call. Syncs never reach the file system, so the test is quick on any. */
+ * each such call. Any call fails if failures.h says so. Syncs never reach the file system, so the
+ * test is quick on any. */
 #ifndef TESTS_DISK_FILE_CALLS_H_
 #define TESTS_DISK_FILE_CALLS_H_
 

@@ -3,6 +3,7 @@
 
 #include <unistd.h>
 
+#include "tests/disk/failures.h"
 #include "tests/disk/file_calls.h"
 #include "tests/disk/followers.h"
 #include "tests/disk/leaders.h"
@@ -19,6 +20,8 @@ size_t __sanitizer_get_current_allocated_bytes(void); /* gcc lacks its header */
 
 /* A start makes about this many changes of files, and a close fewer. */
 #define START_CHANGES 30u
+/* A start makes up to about this many file calls of one kind. */
+#define START_CALLS 60u
 
 static void step_append(void);
 static void step_elect(void);
@@ -40,6 +43,7 @@ static const struct {
     {node_take_snapshot, 10}, {node_rewrite_snapshot, 2},
     {node_read_snapshot, 2},  {step_tick, 10},
     {step_wait, 10},          {node_settle, 1},
+    {node_change_mark, 2},
 };
 
 #define STEP_KINDS (sizeof steps / sizeof steps[0])
@@ -155,6 +159,13 @@ static void check_leaks(size_t len_before)
     }
 }
 
+static void maybe_plan_failures(unsigned per_mille, unsigned count_max)
+{
+    if (world->calls_fail && chance(per_mille)) {
+        failures_plan(count_max);
+    }
+}
+
 /* Returns only if the node is to be closed. A planned kill may then hit the close. */
 static void approach_end(void)
 {
@@ -188,13 +199,24 @@ void life_play(struct life_plan plan)
     if (!plan.only_starts && chance(300)) {
         file_calls_kill_before((unsigned)between(1, START_CHANGES));
     }
-    node_start(followers_receive);
-    life.started = true;
-    if (plan.only_starts) {
-        _exit(0);
+    if (!plan.only_starts) {
+        maybe_plan_failures(300, START_CALLS);
     }
-    take_steps(between(1, chance(500) ? 40 : 160));
-    approach_end();
+    if (node_start(followers_receive)) {
+        life.started = true;
+        if (plan.only_starts) {
+            _exit(0);
+        }
+        uint64_t count = between(1, chance(500) ? 40 : 160);
+        uint64_t calm_count = between(0, count);
+        take_steps(calm_count);
+        maybe_plan_failures(700, 40);
+        take_steps(count - calm_count);
+        approach_end();
+        maybe_plan_failures(200, 10);
+    } else {
+        world->events[EVENT_FAILED_START]++;
+    }
     say("closes");
     node_close();
     world->events[EVENT_CLOSE]++;

@@ -1,7 +1,8 @@
-/* `raft_disk_random FOLDER FIRST_SEED COUNT [-v]`: the real disk backend against a reference.
+/* `raft_disk_random FOLDER FIRST_SEED COUNT [-v | -s]`: the real disk backend against a reference.
  *
  * A seed is a series of lives of one node on a new directory in FOLDER. With -v the program prints
- * each step, and keeps the directory. README.md says what is checked. */
+ * each step, and keeps the directory. With -s it prints the stack of each file call that fails.
+ * README.md says what is checked. */
 #include <ftw.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,6 +13,7 @@
 #include <unistd.h>
 
 #include "tests/disk/life.h"
+#include "tests/disk/own_files.h"
 #include "tests/disk/pool.h"
 #include "tests/disk/power.h"
 #include "tests/disk/reference.h"
@@ -40,6 +42,11 @@ static const char *const event_names[EVENT_COUNT] = {
     [EVENT_OWN_CHANGE] = "changes proposed",
     [EVENT_COMMIT_WITH_DISK] = "commits of entries that the leader has stored",
     [EVENT_COMMIT_WITHOUT_DISK] = "commits ahead of the leader's disk",
+    [EVENT_MARK_STORED] = "changes of a mark",
+    [EVENT_FAILING_SEED] = "seeds in which a file call fails",
+    [EVENT_FAILED_CALL] = "failed file calls",
+    [EVENT_FAILED_START] = "starts that a failed call has ended",
+    [EVENT_STOP] = "later stops after a failed call",
 };
 
 /* The run's own directory, with the node's and the attic of power.h in it. */
@@ -108,6 +115,7 @@ static bool play_seed(uint64_t seed)
     CHECK(mkdir(attic, 0700) == 0);
     world_reset(seed);
     reference_reset();
+    own_files_reset();
     power_reset(chance(400));
     life_reset();
     for (unsigned number = 1; number < LIVES; number++) {
@@ -135,10 +143,12 @@ static bool play_seeds(uint64_t first, uint64_t count)
     uint64_t played = 0;
     unsigned failed = 0;
     for (; played < count && failed < FAILURES_MAX; played++) {
+        uint64_t failed_calls = world->events[EVENT_FAILED_CALL];
         if (!play_seed(first + played)) {
             (void)printf("FAILED seed=%" PRIu64 ": %s\n", first + played, world->failure);
             failed++;
         }
+        world->events[EVENT_FAILING_SEED] += world->events[EVENT_FAILED_CALL] > failed_calls;
     }
     bool too_narrow = !report_events() && played >= SEEDS_FOR_ALL_EVENTS;
     if (too_narrow) {
@@ -153,9 +163,11 @@ int main(int argc, char **argv)
 {
     world = world_share(sizeof *world);
     world->verbose = argc == 5 && strcmp(argv[4], "-v") == 0;
-    uint64_t count = argc == 4 || world->verbose ? strtoull(argv[3], NULL, 10) : 0;
+    world->prints_stacks = argc == 5 && strcmp(argv[4], "-s") == 0;
+    bool is_valid = argc == 4 || world->verbose || world->prints_stacks;
+    uint64_t count = is_valid ? strtoull(argv[3], NULL, 10) : 0;
     if (count == 0) {
-        (void)fprintf(stderr, "usage: raft_disk_random FOLDER FIRST_SEED COUNT [-v]\n");
+        (void)fprintf(stderr, "usage: raft_disk_random FOLDER FIRST_SEED COUNT [-v | -s]\n");
         return 2;
     }
     if (!make_root(argv[1])) {
@@ -166,6 +178,7 @@ int main(int argc, char **argv)
     pool_init();
     power_init(attic);
     reference_init();
+    own_files_init();
     bool passed = play_seeds(strtoull(argv[2], NULL, 10), count);
     if (world->verbose) {
         (void)printf("the data directory is %s\n", world->dir);

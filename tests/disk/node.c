@@ -1,14 +1,20 @@
 /* See the header. */
 #include "tests/disk/node.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "raft/disk/disk.h"
+#include "raft/guard/status_map.h"
+#include "tests/disk/failures.h"
+#include "tests/disk/own_files.h"
 #include "tests/disk/pool.h"
+#include "tests/disk/power.h"
 #include "tests/disk/world.h"
 
 /* A close needs a few turns of the loop for its handles. After this many without any job, it hangs.
@@ -41,6 +47,8 @@ static struct {
     raft_index read_index_min; /* The oldest snapshot that the read may bring; 0 if none runs. */
     struct raft_change change;
     bool changing;
+    bool has_raft; /* True once raft_init() has succeeded. */
+    bool has_failed_start;
     bool closing;
     bool closed;
 } node;
@@ -94,7 +102,9 @@ static int load_and_check(struct raft_io *io, raft_term *term, raft_id *vote,
                           struct raft_entry *entries[], size_t *count)
 {
     int code = node.disk_io.load(io, term, vote, snapshot, first, entries, count);
-    expect(code == 0, "libraft refuses the start: %s", io->errmsg);
+    if (code != 0) {
+        return code;
+    }
     raft_index last = *first + *count - 1;
     say("  loads term %llu, the snapshot at %llu, entries %llu to %llu", *term,
         *snapshot != NULL ? (*snapshot)->index : 0, *first, last);
@@ -178,40 +188,51 @@ static void check_members(void)
 
 /* --- start and close -------------------------------------------------------------------------- */
 
+/* As in the product, a failed start is closed, and any later failure ends the process. */
 static void on_fatal(void *ctx, enum status status, const char *detail)
 {
     (void)ctx;
-    (void)status;
-    expect(false, "the node stops: %s", detail);
+    if (!node.has_failed_start) {
+        failures_check_stop(status, detail);
+        world->events[EVENT_STOP]++;
+        _exit(0);
+    }
 }
 
-static void on_repair(void *ctx, const char *line)
+static void on_report(void *ctx, const char *line)
 {
     (void)ctx;
     say("  %s", line);
 }
 
-static struct raft_io *start_disk(void)
+static enum status start_disk(struct raft_io **out_io, struct disk_detail *detail)
 {
-    struct disk_detail detail = {""};
     struct disk_state state;
-    expect(disk_open(world->dir, &node.disk, &detail) == STATUS_OK &&
-               disk_verify(node.disk, &(struct fsck_options){.on_report = on_repair}, &state,
-                           &detail) == STATUS_OK,
-           "the start is refused: %s", detail.text);
+    enum status status = disk_open(world->dir, &node.disk, detail);
+    status = status == STATUS_OK ? own_files_start(node.disk, detail) : status;
+    if (status == STATUS_OK) {
+        status =
+            disk_verify(node.disk, &(struct fsck_options){.on_report = on_report}, &state, detail);
+    }
+    status = status == STATUS_OK ? disk_owner_record(node.disk, detail) : status;
+    if (status != STATUS_OK) {
+        return status;
+    }
     expect(world->may_be_torn || !disk_marked(node.disk, DISK_MARK_INCOMPLETE),
            "the log is marked as incomplete, although nothing was torn");
     node.verified_last = state.last_index;
 
     struct disk_options options;
     disk_options_init(&options);
-    options.reserve_len = 0;
+    options.reserve_len = power_may_fail() ? 0 : 4096; /* its rename can replace a file */
     options.on_failure = on_fatal;
-    struct raft_io *io = NULL;
-    CHECK(disk_start(node.disk, &node.loop, &options, &io, &detail) == STATUS_OK);
-    node.disk_io = *io;
-    io->load = load_and_check;
-    return io;
+    options.on_report = on_report;
+    status = disk_start(node.disk, &node.loop, &options, out_io, detail);
+    if (status == STATUS_OK) {
+        node.disk_io = **out_io;
+        (*out_io)->load = load_and_check;
+    }
+    return status;
 }
 
 static struct raft_io *start_guard(struct raft_io *backend)
@@ -230,13 +251,17 @@ static struct raft_io *start_guard(struct raft_io *backend)
     return io;
 }
 
-static void start_raft(struct raft_io *io)
+/* Returns libraft's error code. */
+static int start_raft(struct raft_io *io)
 {
     struct raft *raft = &node.raft;
     node.fsm = (struct raft_fsm){
         .version = 1, .apply = on_apply, .snapshot = on_snapshot, .restore = on_restore};
-    expect(raft_init(raft, io, &node.fsm, NODE_ID, address_of(NODE_ID)) == 0,
-           "libraft refuses the directory: %s", raft->errmsg);
+    int code = raft_init(raft, io, &node.fsm, NODE_ID, address_of(NODE_ID));
+    if (code != 0) {
+        return code;
+    }
+    node.has_raft = true;
     raft->tracer = NULL;
     raft_seed(raft, 1);
     raft_set_pre_vote(raft, true);
@@ -246,28 +271,52 @@ static void start_raft(struct raft_io *io)
     if (node.verified_last == 0 && !world->joins) {
         struct raft_configuration configuration;
         members_to(members_initial(), &configuration);
-        expect(raft_bootstrap(raft, &configuration) == 0, "the bootstrap fails: %s", io->errmsg);
+        code = raft_bootstrap(raft, &configuration);
         raft_configuration_close(&configuration);
         node.verified_last = 1;
     }
-    expect(raft_start(raft) == 0, "libraft does not start: %s", raft->errmsg);
+    code = code == 0 ? raft_start(raft) : code;
     raft_set_heartbeat_timeout(raft, 5);
+    return code;
 }
 
-void node_start(void (*on_send)(const struct raft_message *message))
+static enum status start(struct disk_detail *detail)
+{
+    struct raft_io *backend = NULL;
+    enum status status = start_disk(&backend, detail);
+    if (status != STATUS_OK) {
+        return status;
+    }
+    int code = start_raft(start_guard(backend));
+    if (code != 0) {
+        const char *why = disk_failure(node.disk);
+        (void)snprintf(detail->text, sizeof detail->text, "%s",
+                       why != NULL ? why : node.raft.errmsg);
+        return status_from_raft(code);
+    }
+    check_members();
+    if (!disk_marked(node.disk, DISK_MARK_INCOMPLETE)) {
+        return STATUS_OK;
+    }
+    /* The reference has found nothing missing, as the replica's audit would. */
+    world->events[EVENT_TORN_LOG]++;
+    return disk_mark_store(node.disk, DISK_MARK_INCOMPLETE, false, detail);
+}
+
+bool node_start(void (*on_send)(const struct raft_message *message))
 {
     node.on_send = on_send;
     CHECK(uv_loop_init(&node.loop) == 0);
-    start_raft(start_guard(start_disk()));
-    check_members();
-    if (disk_marked(node.disk, DISK_MARK_INCOMPLETE)) {
-        /* The reference has found nothing missing, as the replica's audit would. */
-        struct disk_detail detail;
-        CHECK(disk_mark_store(node.disk, DISK_MARK_INCOMPLETE, false, &detail) == STATUS_OK);
-        world->events[EVENT_TORN_LOG]++;
+    struct disk_detail detail = {""};
+    enum status status = start(&detail);
+    if (status != STATUS_OK) {
+        failures_check_stop(status, detail.text);
+        node.has_failed_start = true;
+        return false;
     }
     world->may_be_torn = false;
     disk_tick(node.disk, ms_to_ns(world->now_ms), false);
+    return true;
 }
 
 static void on_disk_closed(void *ctx)
@@ -280,14 +329,24 @@ static void on_disk_closed(void *ctx)
 static void on_raft_closed(struct raft *raft)
 {
     (void)raft;
-    guard_destroy(node.guard);
-    disk_close(node.disk, on_disk_closed, NULL);
+    if (node.guard != NULL) {
+        guard_destroy(node.guard);
+    }
+    if (node.disk != NULL) {
+        disk_close(node.disk, on_disk_closed, NULL);
+    } else {
+        node.closed = true;
+    }
 }
 
 void node_close(void)
 {
     node.closing = true;
-    raft_close(&node.raft, on_raft_closed);
+    if (node.has_raft) {
+        raft_close(&node.raft, on_raft_closed);
+    } else {
+        on_raft_closed(NULL);
+    }
     for (unsigned idle = 0; !node.closed; idle = pool_is_empty() ? idle + 1 : 0) {
         expect(idle < CLOSE_IDLE_TURNS_MAX, "the close hangs");
         node_run_pool();
@@ -332,6 +391,7 @@ void node_end_turn(void)
         (void)guard_notify_commit(node.guard);
         guard_end_turn(node.guard);
         record_promises();
+        own_files_note(node.disk);
         check_members();
         if (!node.raft.snapshot.installing) {
             (void)disk_snapshot_lost(node.disk, node.raft.trail.snapshot.index);
@@ -379,6 +439,11 @@ void node_tick(void)
     if (node.raft.state == RAFT_LEADER) {
         guard_tick(node.guard);
     }
+}
+
+void node_change_mark(void)
+{
+    own_files_change_mark(node.disk);
 }
 
 /* --- proposals -------------------------------------------------------------------------------- */

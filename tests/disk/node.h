@@ -12,8 +12,9 @@
 #include "raft/guard/guard.h"
 #include "tests/disk/reference.h"
 
-/* Checks the directory, and starts from it. `on_send` gets each message of the node. */
-void node_start(void (*on_send)(const struct raft_message *message));
+/* Checks the directory, and starts from it. `on_send` gets each message of the node. Returns false
+ * if a failed call has ended the start; the node must then be closed. */
+bool node_start(void (*on_send)(const struct raft_message *message));
 
 /* Closes the node, and runs the pool until that is done. */
 void node_close(void);
@@ -38,6 +39,9 @@ void node_settle(void);
 
 /* Starts the disk's background work, and lets a leader send its heartbeats. */
 void node_tick(void);
+
+/* Sets or clears a mark about the table, as the replica does after a comparison of digests. */
+void node_change_mark(void);
 
 /* Each of these does nothing if the node cannot do it now. Only a leader proposes. */
 void node_propose_command(void);

@@ -7,6 +7,7 @@
 #include <uv.h>
 
 #include "fsm/base/units.h"
+#include "raft/disk/disk.h"
 #include "tests/disk/world.h"
 
 #ifdef __SANITIZE_ADDRESS__
@@ -25,7 +26,8 @@ enum job_state {
     JOB_STATE_FREE,
     JOB_STATE_QUEUED,
     JOB_STATE_PAUSED,
-    JOB_STATE_ENDED, /* Its completion has not run yet. */
+    JOB_STATE_BLOCKED, /* Permanently, after a failed call. */
+    JOB_STATE_ENDED,   /* Its completion has not run yet. */
 };
 
 /* The jobs of one function. Each kind keeps its speed for a life, since most races need one kind of
@@ -145,7 +147,8 @@ bool pool_run(bool hurry)
     struct job *due[JOBS_MAX];
     size_t count = 0;
     for (struct job *job = pool.jobs; job < pool.jobs + JOBS_MAX; job++) {
-        if (job->state != JOB_STATE_FREE && (hurry || job->due_step <= pool.step)) {
+        if (job->state != JOB_STATE_FREE && job->state != JOB_STATE_BLOCKED &&
+            (hurry || job->due_step <= pool.step)) {
             due[count++] = job;
         }
     }
@@ -226,4 +229,26 @@ WRAP(uint64_t, uv_now, const uv_loop_t *loop)
 WRAP(uint64_t, uv_hrtime, void)
 {
     return ms_to_ns(world->now_ms);
+}
+
+/* Libraft retries some failed work after a pause, which here ends with the loop's next turn. After
+ * a failed write it also starts that timer during a close, and only its assertion minds (L6). */
+WRAP(int, uv_timer_start, uv_timer_t *timer, uv_timer_cb cb, uint64_t after_ms, uint64_t repeat_ms)
+{
+    if (uv_is_closing((uv_handle_t *)timer)) {
+        return 0;
+    }
+    return real_uv_timer_start(timer, cb, after_ms == DISK_RETRY_MS ? 0 : after_ms, repeat_ms);
+}
+
+/* With these two, disk_fail() blocks a job as it would block a thread. */
+WRAP(int, uv_thread_equal, const uv_thread_t *one, const uv_thread_t *other)
+{
+    return pool.running == NULL && real_uv_thread_equal(one, other);
+}
+
+WRAP(int, pause, void)
+{
+    job_leave(JOB_STATE_BLOCKED, 0);
+    return -1;
 }

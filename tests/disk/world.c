@@ -3,6 +3,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -24,6 +25,7 @@ void world_reset(uint64_t seed)
     world->entry_words_max = chance(500) ? world->segment_len / 256 : 4;
     world->turn_per_mille = chance(700) ? 700 : 150;
     world->joins = chance(200);
+    world->calls_fail = chance(750);
     world->may_be_torn = false;
     world->failure[0] = '\0';
 }
@@ -37,6 +39,20 @@ uint64_t between(uint64_t low, uint64_t high)
 bool chance(unsigned per_mille)
 {
     return rng_chance(&world->rng, per_mille);
+}
+
+const char *base_name(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    return slash != NULL ? slash + 1 : path;
+}
+
+void path_of(int fd, char out_path[PATH_MAX])
+{
+    char link[32];
+    (void)snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    ssize_t len = readlink(link, out_path, PATH_MAX - 1);
+    out_path[len > 0 ? len : 0] = '\0';
 }
 
 void say(const char *format, ...)

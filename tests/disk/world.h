@@ -31,12 +31,18 @@ enum event {
     EVENT_OWN_CHANGE,
     EVENT_COMMIT_WITH_DISK,
     EVENT_COMMIT_WITHOUT_DISK,
+    EVENT_MARK_STORED,
+    EVENT_FAILING_SEED,
+    EVENT_FAILED_CALL,
+    EVENT_FAILED_START,
+    EVENT_STOP,
     EVENT_COUNT,
 };
 
 struct world {
     char dir[PATH_MAX / 4]; /* The node's data directory, without symbolic links. */
     bool verbose;
+    bool prints_stacks;           /* Of each call that fails, for `places`. */
     uint64_t events[EVENT_COUNT]; /* Of all seeds so far. */
 
     struct rng rng;
@@ -44,9 +50,10 @@ struct world {
     size_t segment_len;      /* Replaces the product's 8 MiB, so that segments fill up. */
     size_t entry_words_max;  /* How much the lengths of commands vary, in words of 8 bytes. */
     unsigned turn_per_mille; /* How often an event ends the loop's turn. */
-    bool joins; /* True if the node begins with an empty log, and does not bootstrap. */
-    /* True from a power cut until a start has succeeded. Only then may a start mark the log as
-     * incomplete. */
+    bool joins;      /* True if the node begins with an empty log, and does not bootstrap. */
+    bool calls_fail; /* True if file calls may fail in this seed. */
+    /* True from a power cut, or a lost closing note, until a start has succeeded. Only then may a
+     * start mark the log as incomplete. */
     bool may_be_torn;
     char failure[640]; /* Why the seed has failed; empty if it has not, or by a crash. */
 };
@@ -62,6 +69,11 @@ void world_reset(uint64_t seed);
 /* Returns a random number from `low` to `high`, both included. */
 uint64_t between(uint64_t low, uint64_t high);
 bool chance(unsigned per_mille);
+
+const char *base_name(const char *path);
+
+/* Stores the path of the open file `fd`. */
+void path_of(int fd, char out_path[PATH_MAX]);
 
 /* Prints a line of the trace, if the run is verbose. */
 __attribute__((format(printf, 1, 2))) void say(const char *format, ...);
