@@ -1,12 +1,14 @@
 /* Stands between a node and its disk, for tests: loaded by LD_PRELOAD. Whatever a test wants a disk
  * to do wrong happens here, under the real disk engine of libraft. The environment says what:
  *
- *   TRAP_FOLDER=DIR       the data directory; only calls that change or sync what is in there count
+ *   TRAP_FOLDER=DIR       the data directory; only calls on what is in there count
  *   TRAP_FROM=NAME        it sleeps until a file of that name is opened for writing
  *   TRAP_FAULT=KIND@N     what happens to the N-th call, from 1, in all threads, that it can happen
  *                         to; KIND@N+ from that one on; KIND/CALL@N only counts such calls,
  *                         and KIND/CALL,CALL@N those of both sorts
  *   TRAP_SWITCH=FILE      but only while this file exists; nothing is counted while it does not
+ *   TRAP_ONLY=PATTERN     and only on the paths in DIR that match it (fnmatch, FNM_EXTMATCH)
+ *   TRAP_HITS=FILE        gets a line for each call that it happens to: the call and the path
  *   TRAP_COUNT=FILE       gets a byte for each call that is counted
  *   TRAP_STALL_MS=MS      how long a stalled call waits; if not said, until the switch is gone
  *   TRAP_KEEP=TEXT        a file with that in its name can't be removed
@@ -14,10 +16,12 @@
  *   TRAP_JOURNAL=FILE     everything that is done to files is put down there (disk_journal.h)
  *
  * The calls are make, write, log, room, name (rename and link), remove, cut, sync, and say: writing
- * to a socket, which only `kill` counts. The kinds are
+ * to a socket, which only `kill` counts. Only `fail` counts the calls that change nothing: open,
+ * read, look (access and stat), and statx, which is libuv's stat and so libraft's. The kinds are
  *
  *   kill     SIGKILL in place of the call
  *   eio      the call fails
+ *   fail     the same, also for the calls that change nothing
  *   enospc   there is no space: for what needs some
  *   short    half of it is written, and the call says so
  *   stall    the call waits, and is done then
@@ -31,6 +35,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <liburing.h>
 #include <limits.h>
 #include <linux/aio_abi.h>
@@ -56,6 +61,7 @@
 #define NEXT(name) (__extension__(__typeof__(&(name))) dlsym(RTLD_NEXT, #name))
 
 #define SECTOR_LEN 512u
+#define LOG_PLACE  "raft/open" /* stands for any open segment */
 
 /* What a call does, as bits. */
 enum call {
@@ -69,6 +75,10 @@ enum call {
     CALL_SYNC = 1 << 7,
     CALL_FILES = (1 << 8) - 1,
     CALL_SAY = 1 << 8, /* to a socket */
+    CALL_OPEN = 1 << 9,
+    CALL_READ = 1 << 10,
+    CALL_LOOK = 1 << 11,
+    CALL_STATX = 1 << 12,
 };
 
 enum outcome {
@@ -87,6 +97,7 @@ static const struct {
 } kinds[] = {
     {"kill", CALL_FILES | CALL_SAY, OUTCOME_KILL},
     {"eio", CALL_FILES, EIO},
+    {"fail", CALL_FILES | CALL_OPEN | CALL_READ | CALL_LOOK | CALL_STATX, EIO},
     {"enospc", CALL_MAKE | CALL_WRITE | CALL_LOG | CALL_ROOM | CALL_NAME, ENOSPC},
     {"short", CALL_WRITE | CALL_LOG, OUTCOME_SHORT},
     {"stall", CALL_FILES, OUTCOME_STALL},
@@ -95,11 +106,12 @@ static const struct {
 };
 
 /* In the order of their bits. */
-static const char *const call_names[] = {"make",   "write", "log",  "room", "name",
-                                         "remove", "cut",   "sync", "say"};
+static const char *const call_names[] = {"make", "write", "log",  "room", "name", "remove", "cut",
+                                         "sync", "say",   "open", "read", "look", "statx"};
 
 static const char *folder; /* NULL: the trap does nothing */
 static const char *switch_path;
+static const char *only;
 static unsigned fault_calls;
 static int fault_outcome;
 static unsigned long fault_at;
@@ -108,6 +120,7 @@ static unsigned long stall_ms;
 static atomic_bool awake;
 static atomic_ulong counted;
 static int count_fd = -1;
+static int hits_fd = -1;
 
 /* The bytes of the write that was sent to another thread, and what shall happen to it there. */
 static _Atomic(const struct iovec *) held;
@@ -137,15 +150,21 @@ static void read_fault(const char *text)
     fault_lasts = lasts == '+';
 }
 
+static int open_report(const char *variable)
+{
+    const char *path = getenv(variable);
+    return path == NULL ? -1 : NEXT(open)(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+}
+
 __attribute__((constructor)) static void read_environment(void)
 {
     folder = getenv("TRAP_FOLDER");
     switch_path = getenv("TRAP_SWITCH");
     journal_open(getenv("TRAP_JOURNAL"));
     atomic_store(&awake, getenv("TRAP_FROM") == NULL);
-    const char *count = getenv("TRAP_COUNT");
-    count_fd =
-        count == NULL ? -1 : NEXT(open)(count, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    only = getenv("TRAP_ONLY");
+    count_fd = open_report("TRAP_COUNT");
+    hits_fd = open_report("TRAP_HITS");
     const char *wait = getenv("TRAP_STALL_MS");
     stall_ms = wait == NULL ? ULONG_MAX : strtoul(wait, NULL, 10);
     read_fault(getenv("TRAP_FAULT"));
@@ -153,10 +172,11 @@ __attribute__((constructor)) static void read_environment(void)
 
 /* --- what shall happen ------------------------------------------------------------------------ */
 
-/* Count the call, and say what happens to it. */
-static int choose(unsigned call)
+/* Count the call, and say what happens to it. `place` is its path in the data directory. */
+static int choose(unsigned call, const char *place)
 {
     if ((fault_calls & call) == 0 || !atomic_load(&awake) ||
+        (only != NULL && fnmatch(only, place, FNM_EXTMATCH) != 0) ||
         (switch_path != NULL && access(switch_path, F_OK) != 0)) {
         return OUTCOME_DONE;
     }
@@ -165,6 +185,9 @@ static int choose(unsigned call)
         (void)syscall(SYS_write, count_fd, "x", (size_t)1);
     }
     bool hit = number == fault_at || (fault_lasts && number > fault_at);
+    if (hit && hits_fd >= 0) {
+        (void)dprintf(hits_fd, "%s %s\n", call_names[__builtin_ctz(call)], place);
+    }
     return hit ? fault_outcome : OUTCOME_DONE;
 }
 
@@ -193,9 +216,9 @@ static int suffer(int outcome)
 }
 
 /* True with errno: the call is not made. */
-static bool fails(unsigned call)
+static bool fails(unsigned call, const char *place)
 {
-    int outcome = suffer(choose(call));
+    int outcome = suffer(choose(call, place));
     if (outcome > 0) {
         errno = outcome;
     }
@@ -257,6 +280,9 @@ static int open_at(int at, const char *path, int flags, mode_t mode)
 {
     char full[PATH_MAX];
     const char *place = place_at(at, path, full);
+    if (place != NULL && (flags & O_CREAT) == 0 && fails(CALL_OPEN, place)) {
+        return -1;
+    }
     if (place == NULL || (flags & O_ACCMODE) == O_RDONLY) {
         return NEXT(openat)(at, path, flags, mode);
     }
@@ -265,11 +291,11 @@ static int open_at(int at, const char *path, int flags, mode_t mode)
         atomic_store(&awake, true);
     }
     bool nameless = (flags & O_TMPFILE) == O_TMPFILE;
-    if ((nameless || (flags & O_CREAT) != 0) && fails(CALL_MAKE)) {
+    if ((nameless || (flags & O_CREAT) != 0) && fails(CALL_MAKE, place)) {
         return -1;
     }
     journal_lock();
-    bool made = nameless || access(full, F_OK) != 0;
+    bool made = nameless || NEXT(access)(full, F_OK) != 0;
     int fd = NEXT(openat)(at, path, flags, mode);
     if (fd >= 0 && made) {
         PUT(.kind = 'c', .numbers = {inode_of(fd)}, .path = nameless ? NULL : place);
@@ -312,7 +338,7 @@ static int rename_at(int from_at, const char *from, int to_at, const char *to)
     if (old == NULL || new == NULL) {
         return NEXT(renameat)(from_at, from, to_at, to);
     }
-    if (fails(CALL_NAME)) {
+    if (fails(CALL_NAME, new)) {
         return -1;
     }
     char both[2 * PATH_MAX];
@@ -338,7 +364,7 @@ static int remove_at(int at, const char *path, int flags)
         errno = EPERM;
         return -1;
     }
-    if (fails(CALL_REMOVE)) {
+    if (fails(CALL_REMOVE, place)) {
         return -1;
     }
     journal_lock();
@@ -354,7 +380,7 @@ static int make_dir_at(int at, const char *path, mode_t mode)
 {
     char full[PATH_MAX];
     const char *place = place_at(at, path, full);
-    if (place != NULL && fails(CALL_MAKE)) {
+    if (place != NULL && fails(CALL_MAKE, place)) {
         return -1;
     }
     journal_lock();
@@ -373,11 +399,11 @@ TRAP int linkat(int from_at, const char *from, int to_at, const char *to, int fl
     if (place == NULL) {
         return NEXT(linkat)(from_at, from, to_at, to, flags);
     }
-    if (fails(CALL_NAME)) {
+    if (fails(CALL_NAME, place)) {
         return -1;
     }
     struct stat info = {0};
-    (void)fstatat(from_at, from, &info, 0);
+    (void)NEXT(fstatat)(from_at, from, &info, 0);
     journal_lock();
     int code = NEXT(linkat)(from_at, from, to_at, to, flags);
     if (code == 0) {
@@ -396,7 +422,7 @@ static ssize_t write_at(int fd, const void *bytes, size_t len, off64_t at, bool 
     int outcome = OUTCOME_DONE;
     bool ours = place_of(fd, full) != NULL;
     if (ours) {
-        outcome = suffer(choose(CALL_WRITE));
+        outcome = suffer(choose(CALL_WRITE, inside(full)));
     }
     if (outcome > 0) {
         errno = outcome;
@@ -436,7 +462,7 @@ static ssize_t write_parts(int fd, const struct iovec *parts, int count, off64_t
 static void say(int fd)
 {
     if (is_socket(fd)) {
-        (void)suffer(choose(CALL_SAY));
+        (void)suffer(choose(CALL_SAY, ""));
         journal_lock();
         PUT(.kind = 'o');
         journal_unlock();
@@ -466,7 +492,7 @@ static int sync_file(int fd, int (*sync)(int fd))
     if (place == NULL) {
         return sync(fd);
     }
-    if (fails(CALL_SYNC)) {
+    if (fails(CALL_SYNC, place)) {
         return -1;
     }
     struct stat info = {0};
@@ -487,7 +513,7 @@ static int cut(int fd, off64_t len)
 {
     char full[PATH_MAX];
     bool ours = place_of(fd, full) != NULL;
-    if (ours && fails(CALL_CUT)) {
+    if (ours && fails(CALL_CUT, inside(full))) {
         return -1;
     }
     journal_lock();
@@ -504,7 +530,7 @@ static int allocate(int fd, off64_t at, off64_t len)
 {
     char full[PATH_MAX];
     bool ours = place_of(fd, full) != NULL;
-    int outcome = ours ? suffer(choose(CALL_ROOM)) : OUTCOME_DONE;
+    int outcome = ours ? suffer(choose(CALL_ROOM, inside(full))) : OUTCOME_DONE;
     if (outcome > 0) {
         return outcome;
     }
@@ -515,6 +541,22 @@ static int allocate(int fd, off64_t at, off64_t len)
     }
     journal_unlock();
     return code;
+}
+
+/* --- calls that change nothing ---------------------------------------------------------------- */
+
+static bool read_fails(int fd)
+{
+    char full[PATH_MAX];
+    const char *place = (fault_calls & CALL_READ) != 0 ? place_of(fd, full) : NULL;
+    return place != NULL && fails(CALL_READ, place);
+}
+
+static bool look_fails(unsigned call, int at, const char *path)
+{
+    char full[PATH_MAX];
+    const char *place = (fault_calls & call) != 0 ? place_at(at, path, full) : NULL;
+    return place != NULL && fails(call, place);
 }
 
 /* --- the log ---------------------------------------------------------------------------------- */
@@ -550,7 +592,7 @@ TRAP int io_uring_submit(struct io_uring *ring)
     const struct io_uring_sqe *entry =
         &ring->sq.sqes[(ring->sq.sqe_tail - 1) & *ring->sq.kring_mask];
     const struct iovec *bytes = (const struct iovec *)(uintptr_t)entry->addr;
-    int outcome = choose(CALL_LOG);
+    int outcome = choose(CALL_LOG, LOG_PLACE);
     if (outcome == OUTCOME_LOSE) {
         return 1;
     }
@@ -587,8 +629,8 @@ static ssize_t write_log(int fd, const struct iovec *parts, int count, off64_t a
         return NEXT(pwritev64v2)(fd, parts, count, at, flags);
     }
     const struct iovec *expected = parts;
-    int outcome =
-        atomic_compare_exchange_strong(&held, &expected, NULL) ? held_outcome : choose(CALL_LOG);
+    bool was_held = atomic_compare_exchange_strong(&held, &expected, NULL);
+    int outcome = was_held ? held_outcome : choose(CALL_LOG, LOG_PLACE);
     outcome = suffer(outcome);
     while (outcome == OUTCOME_LOSE) {
         (void)pause();
@@ -623,6 +665,9 @@ TRAP long syscall(long number, ...)
     va_end(arguments);
     if (folder != NULL && number == SYS_pwritev) {
         return write_parts((int)given[0], (const struct iovec *)given[1], (int)given[2], given[3]);
+    }
+    if (number == SYS_statx && look_fails(CALL_STATX, (int)given[0], (const char *)given[1])) {
+        return -1;
     }
     return NEXT(syscall)(number, given[0], given[1], given[2], given[3], given[4], given[5]);
 }
@@ -661,3 +706,19 @@ TRAP_CALL(int, unlink, (const char *path), remove_at(AT_FDCWD, path, 0))
 TRAP_CALL(int, unlinkat, (int at, const char *path, int flags), remove_at(at, path, flags))
 TRAP_CALL(int, mkdir, (const char *path, mode_t mode), make_dir_at(AT_FDCWD, path, mode))
 TRAP_CALL(int, mkdirat, (int at, const char *path, mode_t mode), make_dir_at(at, path, mode))
+TRAP_CALL(ssize_t, read, (int fd, void *bytes, size_t len),
+          read_fails(fd) ? -1 : NEXT(read)(fd, bytes, len))
+TRAP_CALL(ssize_t, pread, (int fd, void *bytes, size_t len, off_t at),
+          read_fails(fd) ? -1 : NEXT(pread)(fd, bytes, len, at))
+TRAP_CALL(ssize_t, pread64, (int fd, void *bytes, size_t len, off64_t at),
+          read_fails(fd) ? -1 : NEXT(pread64)(fd, bytes, len, at))
+
+#define TRAP_LOOK(name, at, parameters, ...)                                                       \
+    TRAP_CALL(int, name, parameters, look_fails(CALL_LOOK, at, path) ? -1 : NEXT(name)(__VA_ARGS__))
+
+TRAP_LOOK(access, AT_FDCWD, (const char *path, int mode), path, mode)
+TRAP_LOOK(faccessat, at, (int at, const char *path, int mode, int flags), at, path, mode, flags)
+TRAP_LOOK(stat, AT_FDCWD, (const char *path, struct stat *info), path, info)
+TRAP_LOOK(lstat, AT_FDCWD, (const char *path, struct stat *info), path, info)
+TRAP_LOOK(fstatat, at, (int at, const char *path, struct stat *info, int flags), at, path, info,
+          flags)
