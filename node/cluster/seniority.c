@@ -105,13 +105,12 @@ static void format_record(const struct context *context, struct voter_record rec
 }
 
 /* Returns false, and leaves *out_record alone, unless this node has written the file. */
-static bool read_record(const struct context *context, const char *path,
-                        struct voter_record *out_record)
+static bool read_record(struct context *context, const char *path, struct voter_record *out_record)
 {
     char found[FILE_LEN_MAX] = "";
     struct buf bytes;
     buf_init(&bytes, FILE_LEN_MAX - 1);
-    if (atomic_file_read(path, &bytes, &(bool){false}) == STATUS_OK && bytes.len > 0) {
+    if (context_read(context, path, &bytes, &(bool){false}) == STATUS_OK && bytes.len > 0) {
         memcpy(found, bytes.base, bytes.len);
     }
     buf_deinit(&bytes);

@@ -10,9 +10,11 @@
 #include <unistd.h>
 
 #include "fsm/base/check.h"
+#include "node/os/atomic_file.h"
 
-#define PATH_LEN 4096u
-#define UNDO     "see disasters.md, A recovery by mistake"
+#define PATH_LEN     4096u
+#define TEXT_LEN_MAX 4096u
+#define UNDO         "see disasters.md, A recovery by mistake"
 
 /* The log cuts a text at 320 bytes, of which a refusal to start needs 30 for the generation. */
 static const struct {
@@ -55,19 +57,20 @@ static bool sync_directory(const char *dir)
     return synced;
 }
 
-void superseded_mark(const char *dir, enum superseded how, uint64_t generation)
+int superseded_mark(const char *dir, enum superseded how, uint64_t generation)
 {
-    CHECK(how != SUPERSEDED_NOT);
+    CHECK(how != SUPERSEDED_NOT && how != SUPERSEDED_UNREADABLE);
     char path[PATH_LEN];
     path_of(dir, path);
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd >= 0) {
-        const char *word = reasons[how].word;
-        (void)dprintf(fd, "%" PRIu64 "%s%s\n", generation, word[0] != '\0' ? " " : "", word);
-        (void)fsync(fd);
-        (void)close(fd);
-        (void)sync_directory(dir);
+    if (fd < 0) {
+        return errno;
     }
+    const char *word = reasons[how].word;
+    int len = dprintf(fd, "%" PRIu64 "%s%s\n", generation, word[0] != '\0' ? " " : "", word);
+    int error = len < 0 || fsync(fd) != 0 ? errno : 0;
+    (void)close(fd);
+    return sync_directory(dir) ? error : errno; /* an empty file also keeps the node stopped */
 }
 
 enum superseded superseded_read(const char *dir, uint64_t *out_generation)
@@ -77,12 +80,18 @@ enum superseded superseded_read(const char *dir, uint64_t *out_generation)
     path_of(dir, path);
     *out_generation = 0;
     if (access(path, F_OK) != 0) {
-        return SUPERSEDED_NOT;
+        return errno == EIO ? SUPERSEDED_UNREADABLE : SUPERSEDED_NOT;
     }
-    FILE *file = fopen(path, "re");
-    if (file != NULL) {
-        (void)!fscanf(file, "%" SCNu64 " %15s", out_generation, word);
-        (void)fclose(file);
+    struct buf text;
+    buf_init(&text, TEXT_LEN_MAX);
+    bool has_failed = atomic_file_read(path, &text, &(bool){false}) != STATUS_OK && errno == EIO;
+    buf_append(&text, "", 1);
+    if (!buf_overflown(&text)) {
+        (void)!sscanf((const char *)text.base, "%" SCNu64 " %15s", out_generation, word);
+    }
+    buf_deinit(&text);
+    if (has_failed) {
+        return SUPERSEDED_UNREADABLE;
     }
     for (size_t how = SUPERSEDED_TWICE; how < sizeof reasons / sizeof reasons[0]; how++) {
         if (strcmp(word, reasons[how].word) == 0) {
@@ -94,7 +103,7 @@ enum superseded superseded_read(const char *dir, uint64_t *out_generation)
 
 const char *superseded_why(enum superseded how)
 {
-    CHECK(how != SUPERSEDED_NOT);
+    CHECK(how != SUPERSEDED_NOT && how != SUPERSEDED_UNREADABLE);
     return reasons[how].why;
 }
 

@@ -21,11 +21,13 @@ enum superseded {
     SUPERSEDED_LEADERLESS,
     /* This node belongs to a recovery on a removed node, and the cluster has gone on without it. */
     SUPERSEDED_DISOWNED,
+    /* The disk failed with EIO, so the node may have been stopped for any of these reasons. */
+    SUPERSEDED_UNREADABLE,
 };
 
 /* Writes the file `superseded` in `dir`, which keeps the node from starting. `generation` is that
- * of the peer that it met. Errors are ignored, since the node stops in any case. Blocks. */
-void superseded_mark(const char *dir, enum superseded how, uint64_t generation);
+ * of the peer that it met. Returns 0 or an errno value. Blocks. */
+int superseded_mark(const char *dir, enum superseded how, uint64_t generation);
 
 /* Reads the file `superseded` in `dir`, and returns why the node has stopped. Sets *out_generation
  * to the generation that it met, or to 0 if the file is missing or names none. */

@@ -40,7 +40,8 @@ struct twin_guard {
     uint64_t logged_ns;
 };
 
-static bool read_mark(const char *path, char out_address[PEER_ADDRESS_LEN_MAX]);
+static bool read_mark(struct context *context, const char *path,
+                      char out_address[PEER_ADDRESS_LEN_MAX]);
 
 struct twin_guard *twin_guard_create(struct context *context, struct address_book *book,
                                      struct keyring *keyring)
@@ -68,7 +69,10 @@ bool twin_guard_check(struct twin_guard *twin_guard)
     char address[PEER_ADDRESS_LEN_MAX];
     context_path(context, FILE_NAME, path);
     memcpy(address, address_book_peers(twin_guard->book)->self_address, sizeof address);
-    bool marked = read_mark(path, address);
+    bool marked = read_mark(context, path, address);
+    if (context->exit != NODE_EXIT_STOPPED) {
+        return false;
+    }
     struct link_self self = {.node_id = view.node_id, .identity = view.identity};
     (void)snprintf(self.address, sizeof self.address, "%s", links_address(context->links));
     uint64_t until_ns = loop_refresh_ns(context->loop) + (marked ? PROBATION_NS : 0);
@@ -145,12 +149,13 @@ bool twin_guard_describe(const struct twin_guard *twin_guard, char *out_text, si
 /* Reads the file `twin`, which a node leaves when it stops because another process has its id, and
  * which holds the address to probe for that process. Returns false if there is no such file. An
  * empty file leaves `out_address` unchanged. */
-static bool read_mark(const char *path, char out_address[PEER_ADDRESS_LEN_MAX])
+static bool read_mark(struct context *context, const char *path,
+                      char out_address[PEER_ADDRESS_LEN_MAX])
 {
     struct buf text;
     buf_init(&text, PEER_ADDRESS_LEN_MAX - 1);
     bool absent = false;
-    if (atomic_file_read(path, &text, &absent) == STATUS_OK && text.len > 0) {
+    if (context_read(context, path, &text, &absent) == STATUS_OK && text.len > 0) {
         memcpy(out_address, text.base, text.len);
         out_address[text.len] = '\0';
     }

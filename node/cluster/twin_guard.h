@@ -18,10 +18,10 @@ struct twin_guard *twin_guard_create(struct context *context, struct address_boo
 void twin_guard_destroy(struct twin_guard *twin_guard);
 
 /* Probes the address that this data directory last had, to find a running node with the same id.
- * Returns false, and logs why, if this process is the duplicate and must stop. Call it at startup,
- * after links and credentials are open, and before the dispatcher is created or the peers file is
- * written. Runs the loop for at most 1.5 s, or 6.5 s if the previous run stopped as a duplicate and
- * left the file `twin`. */
+ * Returns false, logs why and sets the context's `exit` if this process is the duplicate or its
+ * disk fails. Call it at startup, after links and credentials are open, and before the dispatcher
+ * is created or the peers file is written. Runs the loop for at most 1.5 s, or 6.5 s if the
+ * previous run stopped as a duplicate and left the file `twin`. */
 bool twin_guard_check(struct twin_guard *twin_guard);
 
 /* Logs and records that two processes run with `node_id` (on_twin of struct link_callbacks). */

@@ -63,6 +63,7 @@ enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent
         }
         buf_append(out, chunk, (size_t)len);
         if (buf_overflown(out)) {
+            errno = EFBIG;
             st = STATUS_IO;
             break;
         }

@@ -12,8 +12,8 @@
 #include "node/os/loop.h"
 
 /* Reads a whole file of at most out->len_max bytes, following symbolic links. It blocks, so use it
- * only at startup or in the thread pool. Returns STATUS_IO on failure, with *out_absent true if the
- * file does not exist. */
+ * only at startup or in the thread pool. Returns STATUS_IO and sets errno on failure, with
+ * *out_absent true if the file does not exist. */
 NODISCARD enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent);
 
 /* Replaces a file atomically and durably. It blocks, so use it only at startup or where a reply

@@ -51,11 +51,11 @@ void address_book_load(struct address_book *book)
     struct buf text;
     buf_init(&text, PEER_TABLE_FILE_LEN_MAX);
     bool absent = false;
-    enum status st = atomic_file_read(path, &text, &absent);
+    enum status st = context_read(book->context, path, &text, &absent);
     if (st == STATUS_OK) {
         st = peer_table_decode(&book->peers, buf_slice(&text));
     }
-    if (st != STATUS_OK && !absent) {
+    if (st != STATUS_OK && !absent && book->context->exit == NODE_EXIT_STOPPED) {
         LOG_EVENT(book->context->log, LOG_LEVEL_WARN, "peers_file_unread", log_text("path", path),
                   log_text("status", status_name(st)));
     }

@@ -1,10 +1,13 @@
 /* The operations on the state that all modules of a node share. */
 #include "node/cluster/base/context.h"
 
+#include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "fsm/base/check.h"
 #include "node/dispatch/policy_sync.h"
+#include "node/os/atomic_file.h"
 
 void context_path(const struct context *context, const char *name, char out_path[CONTEXT_PATH_LEN])
 {
@@ -14,6 +17,19 @@ void context_path(const struct context *context, const char *name, char out_path
     }
     int len = snprintf(out_path, CONTEXT_PATH_LEN, "%s/%s", context->config.data, name);
     CHECK(len > 0 && (size_t)len < CONTEXT_PATH_LEN);
+}
+
+enum status context_read(struct context *context, const char *path, struct buf *out,
+                         bool *out_absent)
+{
+    enum status st = atomic_file_read(path, out, out_absent);
+    if (st != STATUS_OK && !*out_absent && errno == EIO) {
+        LOG_EVENT(context->log, LOG_LEVEL_ERROR, "data_refused",
+                  log_text("status", status_name(st)), log_text("path", path),
+                  log_text("why", strerror(EIO)));
+        context->exit = NODE_EXIT_FAILED;
+    }
+    return st;
 }
 
 uint32_t context_format(const struct context *context)

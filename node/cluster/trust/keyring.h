@@ -72,8 +72,8 @@ bool keyring_port_certificate_is_wanted(const struct keyring *keyring);
 /* Makes the TLS connections to peers, and gossip, use the current certificates and keys. */
 void keyring_use(struct keyring *keyring);
 
-/* Writes the file `credentials` synchronously, and returns false on failure. Call it only while the
- * node has no certificate in use, since a background write may be in progress after that. */
+/* Writes the file `credentials` synchronously, and returns false with errno on failure. Call it
+ * only while the node has no certificate in use, since a background write may be running later. */
 bool keyring_save_now(struct keyring *keyring);
 
 /* Writes the file `credentials` again in the background if the last write failed. */
