@@ -53,6 +53,10 @@ static enum status list_name(struct check *check, const char *name)
         check_plan_unlink(check, name, "a temporary file was left behind")->harmless = true;
         return STATUS_OK;
     }
+    if (strcmp(name, ".probe") == 0) { /* libraft would hide why it can't remove the file */
+        (void)check_plan_unlink(check, name, "a probe of the file system was left behind");
+        return STATUS_OK;
+    }
     if (sscanf(name, "%016llu-%016llu%n", &one, &two, &used) == 2 && used == len) {
         struct segment *segment = segment_add(check, name);
         segment->first = one;

@@ -6,7 +6,7 @@
  * file as a disk failure, which stops the node.
  *
  * A file is still there. A new segment stays if its directory can't be synced. Every retry uses the
- * same name, and would fail because the file exists. So would the probe of the next start.
+ * same name, and would fail because the file exists.
  *
  * The file system lacks O_DIRECT. Libraft would refuse it, unless it is of a type that libraft
  * knows.
@@ -76,12 +76,10 @@ __attribute__((used)) int on_allocate(const char *dir, const char *name, size_t 
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", dir, name);
-    int code = RAFT_IOERR;
-    if ((strcmp(name, ".probe") == 0 || is_blank(path)) && on_unlink(path) != 0) {
-        (void)snprintf(errmsg, RAFT_ERRMSG_BUF_SIZE, "remove %s: %s", name, strerror(errno));
-    } else {
-        code = real_allocate(dir, name, len, out_fd, errmsg);
+    if (is_blank(path)) {
+        (void)unlink(path);
     }
+    int code = real_allocate(dir, name, len, out_fd, errmsg);
     if (code != 0) {
         last_error_set(LAST_ERROR_KIND_SEGMENT, errmsg);
     }

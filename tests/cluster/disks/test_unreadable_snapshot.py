@@ -39,7 +39,8 @@ def reap(node):
 
 
 def expect_failed_disk(code, line):
-    check(code == DISK_FAILED and "snapshot-" in line and "Input/output error" in line,
+    names_error = "Input/output error" in line or "i/o error" in line  # libc's words, or libuv's
+    check(code == DISK_FAILED and "snapshot-" in line and names_error,
           f"exit {code}: {line}")
 
 
