@@ -46,25 +46,14 @@ static inline uint64_t log_gap_first_index(uint64_t last_index, uint64_t token_f
     return span * LOG_GAP_INDEXES + token_floor / LOG_GAP_TOKENS_PER_INDEX % LOG_GAP_INDEXES;
 }
 
-/* Returns the value from which the token counter goes on, or 0 if `floor` is too low for a state
- * that ends at `last_index` and `last_token`.
- *
- * A floor from the wall clock gets no gap, so that the clock stays above the tokens for the next
- * loss. Nor is a floor too low if only the gaps of earlier losses can have passed it. */
-static inline uint64_t log_gap_token_floor(uint64_t last_index, uint64_t last_token, uint64_t floor,
-                                           bool is_from_clock)
+/* Returns the value from which the token counter goes on, given the operator's or the wall clock's
+ * `floor`. The gap never takes the counter past the clock, which would let the tokens go backwards
+ * at the next loss. Only a floor that is ahead of the clock already gets all of it. */
+static inline uint64_t log_gap_token_floor(uint64_t floor, uint64_t clock_floor)
 {
-    uint64_t loss_count = last_index / (2 * LOG_GAP_INDEXES);
-    if (floor <= sub_or_zero_u64(last_token, loss_count * LOG_GAP_TOKENS) ||
-        last_token >= TOKEN_FLOOR_MAX) {
-        return 0;
-    }
-    if (floor > last_token && is_from_clock) {
-        return floor;
-    }
-    uint64_t start = max_u64(floor, last_token + 1);
-    uint64_t room = (start <= LOG_GAP_TOKEN_EXACT ? LOG_GAP_TOKEN_EXACT : TOKEN_FLOOR_MAX) - start;
-    return start + min_u64(LOG_GAP_TOKENS, room / LOG_GAP_ROOM_PARTS);
+    uint64_t room = (floor <= LOG_GAP_TOKEN_EXACT ? LOG_GAP_TOKEN_EXACT : TOKEN_FLOOR_MAX) - floor;
+    uint64_t start = floor + min_u64(LOG_GAP_TOKENS, room / LOG_GAP_ROOM_PARTS);
+    return floor <= clock_floor ? min_u64(start, clock_floor) : start;
 }
 
 #endif

@@ -49,7 +49,7 @@ struct recovery_found {
 
 struct recovery_options {
     uint64_t token_floor;
-    bool is_floor_from_clock; /* False if the operator gave the floor, which then gets a gap. */
+    uint64_t clock_floor; /* The floor that the wall clock gives, or 0 if it gives none. */
     /* A restore drops the access tokens unless this is set, since an old snapshot may hold revoked
      * ones. */
     bool keep_access_tokens;

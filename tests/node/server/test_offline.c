@@ -268,20 +268,15 @@ static uint64_t token_after(struct place *place, bool is_restore, uint64_t floor
 UNIT_WITH(test_offline__a_floor_by_hand_gets_a_margin, set_up, tear_down)
 {
     struct place *place = *state;
-    uint64_t token = token_after(place, true, 1001);
-    assert_true(token > 1001 + MARGIN);
-    for (uint64_t floor = 2000; floor <= 4000; floor += 1000) { /* only margins have passed these */
-        uint64_t next = token_after(place, false, floor);
-        assert_true(next > token + MARGIN);
-        token = next;
-    }
-    assert_int_equal(run_on(place, "--recover %s --yes-i-know --token-floor 1", place->data),
-                     NODE_EXIT_CONFIG);
-    token = token_after(place, false, 0); /* the control: the wall clock's floor gets none */
-    assert_true(token <= token_floor_now() + 1);
-    token = token_after(place, false, token + 1);
-    assert_true(token > token_floor_now());
-    assert_true(token_after(place, false, 0) > token + MARGIN);
+    assert_true(token_after(place, true, 1001) > 1001 + MARGIN);
+    /* The margin stops at the wall clock, or the next loss would take the tokens backwards. */
+    uint64_t clock = token_floor_now();
+    uint64_t token = token_after(place, false, clock - MARGIN / 2);
+    assert_in_range(token, clock, token_floor_now() + 1);
+    uint64_t ahead = token_floor_now() + MARGIN / 2;
+    assert_true(token_after(place, false, ahead) > ahead + MARGIN);
+    /* A floor that has been passed is refused. Two restores could otherwise give the same token. */
+    assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_CONFIG);
 }
 
 UNIT_WITH(test_offline__the_margin_shrinks_before_a_bound, set_up, tear_down)
