@@ -141,7 +141,6 @@ INVALID: list[tuple[str, Map, str, str, str]] = [
     ("take", {**_TAKE, "permits": [{"key": "s", "limit": 2}]}, "!permits", "permits", RULE_MARK),
     ("take", {**_TAKE, "channel": 7}, "!channel", "channel", RULE_MARK),
     ("hello", {"token": "a secret"}, "!token", "token", RULE_MARK),
-    ("status", {"new_root": True}, "!new_root", "new_root", RULE_MARK),
     ("claim", {"owner": A, "ttl_ms": TTL_MS, "keys": [{"key": "k", "permits": []}]}, "!permits",
      "permits", RULE_MARK),
 ]

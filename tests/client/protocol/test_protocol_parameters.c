@@ -147,14 +147,15 @@ static enum status decode_name(struct protocol_bed *bed, const char *name, bool 
 UNIT_WITH(test_protocol__a_name_without_its_mark_is_invalid, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
-    static const char *const marked[] = {"!permits", "!channel", "!token", "!new_root"};
+    static const char *const marked[] = {"!permits", "!channel"};
     for (int in_key = 0; in_key <= 1; in_key++) {
         for (size_t i = 0; i < sizeof marked / sizeof *marked; i++) {
             assert_int_equal(decode_name(bed, marked[i] + 1, in_key), STATUS_INVALID);
             assert_string_equal(bed->violation.field, marked[i]);
             assert_string_equal(bed->violation.value, marked[i] + 1);
         }
-        assert_int_equal(decode_name(bed, "tokens", in_key), STATUS_OK);
+        /* A reply has a `token`, which a client may echo. Only `hello` takes `!token`. */
+        assert_int_equal(decode_name(bed, "token", in_key), STATUS_OK);
         assert_int_equal(decode_name(bed, "wner", in_key), STATUS_OK);
         assert_int_equal(decode_name(bed, "", in_key), STATUS_OK);
     }

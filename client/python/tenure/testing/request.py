@@ -322,7 +322,7 @@ def _read_parameters(request: Request, given: Any) -> set[bytes]:
         if not isinstance(name, bytes):
             raise invalid("parameters", "another name", RULE_NAME)
         parameter = _parameter(name)
-        _once(name, parameter, seen)
+        _once(request.method, name, parameter, seen)
         if parameter is None:
             continue
         _here(parameter, request.method, value)
@@ -348,11 +348,11 @@ def _parameter(name: bytes) -> _Parameter | None:
     return _REQUEST_PARAMETERS.get(name) or _ITEM_PARAMETERS.get(name)
 
 
-def _once(name: bytes, parameter: _Parameter | None, seen: set[bytes]) -> None:
+def _once(method: str, name: bytes, parameter: _Parameter | None, seen: set[bytes]) -> None:
     """Notes the name; refuses one that stands twice, lacks its "!", or must be known and is not."""
     if parameter is None and name.startswith(b"!"):
         raise _incompatible("parameters", name, RULE_UNKNOWN_NAME)
-    if name in (b"permits", b"channel", b"token", b"new_root"):
+    if method in {b"permits": _WRITES, b"channel": _WRITES, b"token": ("hello",)}.get(name, ()):
         raise invalid("!" + name.decode(), name, RULE_MARK)
     if name in seen:
         if parameter is None:
@@ -395,7 +395,7 @@ def _read_item(method: str, given: Any) -> KeyItem:
         if not isinstance(name, bytes):
             raise invalid("keys", "another name", RULE_NAME)
         parameter = _ITEM_PARAMETERS.get(name)
-        _once(name, parameter, seen)
+        _once(method, name, parameter, seen)
         if parameter is not None:
             _here(parameter, method, value)
             values[parameter.field] = _read_value(parameter, value)
@@ -419,7 +419,7 @@ def _read_permit(given: Any) -> AskedPermit:
     for name, value in given:
         if not isinstance(name, bytes) or name not in _PERMIT_PARAMETERS:
             raise _unfit("permits", name, RULE_PERMIT_MAPS)
-        _once(name, _PERMIT_PARAMETERS[name], seen)
+        _once("", name, _PERMIT_PARAMETERS[name], seen)
         values[name.decode()] = _read_value(_PERMIT_PARAMETERS[name], value)
     if values.get("limit") == 0:
         raise invalid("limit", "0", rules.RULE_WEIGHT)
