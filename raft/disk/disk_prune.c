@@ -123,12 +123,16 @@ static void remove_old_of(struct disk *disk, const struct check *check)
             remove_old(disk, check->dir, segment->name);
         }
     }
-    /* A snapshot with only one of its two files may be the one that is being stored. */
+    /* A snapshot with only one of its two files may be the one that is being stored, unless a
+     * complete one has a higher index. */
     unsigned retained = 0;
+    uint64_t newest_index = 0;
     for (size_t idx = check->snapshot_count; idx > 0; idx--) {
         const struct snapshot_file *snapshot = &check->snapshots[idx - 1];
+        bool is_whole = snapshot->data && snapshot->meta;
+        newest_index = is_whole ? max_u64(newest_index, snapshot->index) : newest_index;
         if (!is_superseded(snapshot, &disk->job_sole) &&
-            (!snapshot->data || !snapshot->meta || retained++ < SNAPSHOTS_RETAINED)) {
+            (is_whole ? retained++ < SNAPSHOTS_RETAINED : snapshot->index >= newest_index)) {
             continue;
         }
         char meta[NAME_LEN_MAX + 8];

@@ -120,3 +120,20 @@ UNIT_WITH(test_disk__a_late_pruning_keeps_a_newer_rewrite, bed_make_dir, bed_rem
     assert_true(has_snapshot(dir, second_ms));
     disk_close(disk, NULL, NULL);
 }
+
+/* Libraft removes the .meta file first, and then no longer sees a snapshot that it couldn't remove.
+ */
+UNIT_WITH(test_disk__half_of_an_old_snapshot_is_pruned, bed_make_dir, bed_remove_dir)
+{
+    const char *dir = *state;
+    struct disk *disk = bed_open_disk(dir);
+    put_snapshot(dir, 5);
+    bed_file_write(dir, "raft/snapshot-1-8-4", "x", 1);
+    bed_file_write(dir, "raft/snapshot-1-9-3.meta", "x", 1); /* these two are being stored */
+    bed_file_write(dir, "raft/snapshot-1-10-6.meta", "x", 1);
+    assert_int_equal(disk_old_remove(disk), 0);
+    assert_false(bed_file_exists(dir, "raft/snapshot-1-8-4"));
+    assert_true(bed_file_exists(dir, "raft/snapshot-1-9-3.meta"));
+    assert_true(bed_file_exists(dir, "raft/snapshot-1-10-6.meta") && has_snapshot(dir, 5));
+    disk_close(disk, NULL, NULL);
+}
