@@ -80,17 +80,18 @@ enum superseded superseded_read(const char *dir, uint64_t *out_generation)
     path_of(dir, path);
     *out_generation = 0;
     if (access(path, F_OK) != 0) {
-        return errno == EIO ? SUPERSEDED_UNREADABLE : SUPERSEDED_NOT;
+        return is_disk_error(errno) ? SUPERSEDED_UNREADABLE : SUPERSEDED_NOT;
     }
     struct buf text;
     buf_init(&text, TEXT_LEN_MAX);
-    bool has_failed = atomic_file_read(path, &text, &(bool){false}) != STATUS_OK && errno == EIO;
+    int error = atomic_file_read(path, &text, &(bool){false}) != STATUS_OK ? errno : 0;
     buf_append(&text, "", 1);
     if (!buf_overflown(&text)) {
         (void)!sscanf((const char *)text.base, "%" SCNu64 " %15s", out_generation, word);
     }
     buf_deinit(&text);
-    if (has_failed) {
+    if (is_disk_error(error)) {
+        errno = error;
         return SUPERSEDED_UNREADABLE;
     }
     for (size_t how = SUPERSEDED_TWICE; how < sizeof reasons / sizeof reasons[0]; how++) {

@@ -21,7 +21,8 @@ enum superseded {
     SUPERSEDED_LEADERLESS,
     /* This node belongs to a recovery on a removed node, and the cluster has gone on without it. */
     SUPERSEDED_DISOWNED,
-    /* The disk failed with EIO, so the node may have been stopped for any of these reasons. */
+    /* The disk failed, as errno says, so the node may have been stopped for any of these reasons.
+     */
     SUPERSEDED_UNREADABLE,
 };
 

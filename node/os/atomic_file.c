@@ -72,6 +72,33 @@ enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent
     return st;
 }
 
+static const int disk_errors[] = {EIO,       ENOSPC,   EDQUOT,  ESTALE,
+                                  ETIMEDOUT, ENOTCONN, EUCLEAN, EBADMSG};
+
+#define DISK_ERROR_COUNT (sizeof disk_errors / sizeof disk_errors[0])
+
+bool is_disk_error(int error)
+{
+    for (size_t idx = 0; idx < DISK_ERROR_COUNT; idx++) {
+        if (error == disk_errors[idx]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool names_disk_error(const char *text)
+{
+    for (size_t idx = 0; idx < DISK_ERROR_COUNT; idx++) {
+        char words[64];
+        if (strstr(text, strerror(disk_errors[idx])) != NULL ||
+            strstr(text, uv_strerror_r(-disk_errors[idx], words, sizeof words)) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int atomic_file_replace(const char *path, struct slice bytes)
 {
     if (path[0] == '\0') {

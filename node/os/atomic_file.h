@@ -20,6 +20,14 @@ NODISCARD enum status atomic_file_read(const char *path, struct buf *out, bool *
  * depends on the write. Returns 0 or an errno value. */
 NODISCARD int atomic_file_replace(const char *path, struct slice bytes);
 
+/* Returns true if the errno value `error` means that a disk or a network file system has failed,
+ * so that the same call may succeed later. A lack of rights, for example, does not. */
+bool is_disk_error(int error);
+
+/* Returns true if the message `text` reports such an error, in the words of libc or of libuv.
+ * Libraft passes an error on only as such a string. */
+bool names_disk_error(const char *text);
+
 struct atomic_file;
 
 /* Creates a background writer for the file at `path`. It calls `on_written` with the errno value

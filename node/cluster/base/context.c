@@ -23,10 +23,11 @@ enum status context_read(struct context *context, const char *path, struct buf *
                          bool *out_absent)
 {
     enum status st = atomic_file_read(path, out, out_absent);
-    if (st != STATUS_OK && !*out_absent && errno == EIO) {
+    int error = errno;
+    if (st != STATUS_OK && is_disk_error(error)) {
         LOG_EVENT(context->log, LOG_LEVEL_ERROR, "data_refused",
                   log_text("status", status_name(st)), log_text("path", path),
-                  log_text("why", strerror(EIO)));
+                  log_text("why", strerror(error)));
         context->exit = NODE_EXIT_FAILED;
     }
     return st;

@@ -8,6 +8,7 @@ import itertools
 import os
 import pathlib
 import shutil
+import subprocess
 
 import pytest
 
@@ -277,3 +278,20 @@ def case_small_files(life_class, rounds):
                 calls.append(call)
     check(set(life.must_fail) <= set(calls), f"{life.must_fail} are not all in {calls}")
     return f"{len(calls)} calls failed: {', '.join(sorted(set(calls)))}"
+
+
+@pytest.mark.quick
+def case_unread_file_skips_no_refusal():
+    """A recovery must not take a look that has failed for one that has found nothing."""
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        node.stop()
+        mark = pathlib.Path(node.data, "raft", "quarantined")
+        mark.touch()
+        traps = {"LD_PRELOAD": cluster.preload("disk_trap.so"), "TRAP_FOLDER": node.data,
+                 "TRAP_FAULT": "fail/read@1", "TRAP_ONLY": "identity",
+                 "ASAN_OPTIONS": "verify_asan_link_order=0"}
+        done = subprocess.run([node.command(None)[0], "--recover", node.data, "--yes-i-know"],
+                              env=os.environ | traps, capture_output=True, text=True, check=False)
+        check(done.returncode != 0 and "identity: Input/output error" in done.stderr, str(done))
+        check(mark.exists(), "the node was recovered")
