@@ -386,8 +386,7 @@ static void carry_out(struct attempt *attempt, enum action action)
     switch (action) {
     case ACTION_BEGIN:
         lease = fsm_lease_begin(fsm, op, attempt->item,
-                                op->destroy ? LEASE_STATE_DEL : LEASE_STATE_OWN);
-        fsm_record_change(fsm, op->destroy ? CHANGE_KIND_TEARDOWN : CHANGE_KIND_GRANTED, lease);
+                                op->destroy ? CHANGE_KIND_TEARDOWN : CHANGE_KIND_GRANTED);
         answer_granted(attempt, lease, false);
         break;
     case ACTION_REGRANT:
@@ -398,8 +397,7 @@ static void carry_out(struct attempt *attempt, enum action action)
         answer_granted(attempt, lease, attempt->key_state != KEY_STATE_OWN_PEER);
         break;
     case ACTION_REESTABLISH:
-        lease = fsm_lease_begin(fsm, op, attempt->item, LEASE_STATE_OWN);
-        fsm_record_change(fsm, CHANGE_KIND_REESTABLISHED, lease);
+        lease = fsm_lease_begin(fsm, op, attempt->item, CHANGE_KIND_REESTABLISHED);
         outcome->kind = OUTCOME_KIND_REESTABLISHED;
         break;
     case ACTION_EXTEND:

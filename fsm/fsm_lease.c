@@ -4,8 +4,9 @@
 
 static struct ended_lease ended_of(const struct lease *lease, enum end_reason reason,
                                    uint64_t ended_ms);
-static void record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
-                          struct slice previous_owner, struct ended_lease ended);
+static struct lease_past past_of(const struct fsm *fsm, const struct tombstone *tombstone,
+                                 struct slice owner, const struct key_item *item);
+static void record_change(struct fsm *fsm, const struct lease *lease, struct change change);
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason);
 static enum change_kind change_of(enum end_reason reason);
 
@@ -36,8 +37,8 @@ void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
         .reason = reason,
         .ended_ms = ended_ms,
     };
-    record_change(fsm, change_of(reason), lease, slice_from(NULL, 0),
-                  ended_of(lease, reason, ended_ms));
+    struct ended_lease ended = ended_of(lease, reason, ended_ms);
+    record_change(fsm, lease, (struct change){.kind = change_of(reason), .ended = ended});
     if (lease->state == LEASE_STATE_OWN) {
         depart(fsm, lease, reason);
     }
@@ -116,16 +117,17 @@ void fsm_end_all_dead(struct fsm *fsm)
 }
 
 struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct key_item *item,
-                              enum lease_state state)
+                              enum change_kind kind)
 {
     struct lease_namespace *ns = namespace_get(&fsm->table, op->ns);
     struct tombstone *tombstone = tombstone_find(ns, item->key);
+    struct lease_past past = past_of(fsm, tombstone, op->owner, item);
     if (tombstone != NULL) {
         tombstone_remove(&fsm->table, tombstone);
     }
     struct owner *owner = owner_get(&fsm->owners, ns, op->owner, fsm->clock_ms);
     struct lease_grant grant = {
-        .state = state,
+        .state = kind == CHANGE_KIND_TEARDOWN ? LEASE_STATE_DEL : LEASE_STATE_OWN,
         .token = fsm_draw_token(fsm),
         .ttl_ms = op->ttl_ms,
         .expiry_ms = fsm_after_ms(fsm->clock_ms, op->ttl_ms),
@@ -136,6 +138,7 @@ struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct
     };
     struct lease *lease = lease_add(&fsm->table, ns, item->key, owner, &grant);
     owner_link(&fsm->owners, lease);
+    record_change(fsm, lease, (struct change){.kind = kind, .past = past});
     return lease;
 }
 
@@ -165,7 +168,7 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
     if (keep) {
         lease_regrant(&fsm->table, lease, lease->owner, &grant);
         if (!destroy) { /* its metadata may be new */
-            fsm_record_change(fsm, CHANGE_KIND_REGRANTED, lease);
+            record_change(fsm, lease, (struct change){.kind = CHANGE_KIND_REGRANTED});
         }
         return;
     }
@@ -179,16 +182,29 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
     owner_unlink(&fsm->owners, lease, fsm->clock_ms);
     lease_regrant(&fsm->table, lease, owner, &grant);
     owner_link(&fsm->owners, lease);
-    record_change(fsm,
-                  destroy ? CHANGE_KIND_TEARDOWN
-                  : self  ? CHANGE_KIND_REGRANTED
-                          : CHANGE_KIND_TRANSFERRED,
-                  lease, previous, ended);
+    enum change_kind kind = destroy ? CHANGE_KIND_TEARDOWN
+                            : self  ? CHANGE_KIND_REGRANTED
+                                    : CHANGE_KIND_TRANSFERRED;
+    record_change(fsm, lease,
+                  (struct change){.kind = kind, .previous_owner = previous, .ended = ended});
 }
 
-void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease)
+/* `tombstone` is that of a free key, or NULL. If the key's tombstone is past the retention, the
+ * search for a live lease has removed it, so `table.forgotten` covers this key. */
+static struct lease_past past_of(const struct fsm *fsm, const struct tombstone *tombstone,
+                                 struct slice owner, const struct key_item *item)
 {
-    record_change(fsm, kind, lease, slice_from(NULL, 0), (struct ended_lease){0});
+    if (tombstone == NULL) {
+        /* The last forgotten lease may have been released, unless a guard has just accepted it. */
+        uint64_t since = fsm->table.forgotten.token + 1;
+        since = item->has_if_token ? min_u64(since, item->if_token) : since;
+        return (struct lease_past){.clear_since = since};
+    }
+    if (tombstone->reason == END_REASON_RELEASED ||
+        !slice_equal(tombstone_owner(tombstone), owner)) {
+        return (struct lease_past){.clear_since = tombstone->token + 1};
+    }
+    return (struct lease_past){.own_token = tombstone->token};
 }
 
 static struct ended_lease ended_of(const struct lease *lease, enum end_reason reason,
@@ -203,20 +219,15 @@ static struct ended_lease ended_of(const struct lease *lease, enum end_reason re
     return ended;
 }
 
-static void record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
-                          struct slice previous_owner, struct ended_lease ended)
+/* Completes `change` with its position and with the fields of the lease. */
+static void record_change(struct fsm *fsm, const struct lease *lease, struct change change)
 {
-    struct change change = {
-        .kind = kind,
-        .position = fsm_position(fsm),
-        .ns = namespace_name(lease_namespace(lease)),
-        .key = lease_key(lease),
-        .owner = owner_name(lease->owner),
-        .previous_owner = previous_owner,
-        .state = lease->state,
-        .token = lease->token,
-        .ended = ended,
-    };
+    change.position = fsm_position(fsm);
+    change.ns = namespace_name(lease_namespace(lease));
+    change.key = lease_key(lease);
+    change.owner = owner_name(lease->owner);
+    change.state = lease->state;
+    change.token = lease->token;
     changes_add(fsm->changes, &change);
 }
 

@@ -194,13 +194,11 @@ struct lease *fsm_keep_if_live(struct fsm *fsm, struct lease_namespace *ns, stru
 void fsm_end_all_dead(struct fsm *fsm);
 
 /* fsm_lease_begin creates a lease for a key that has none. fsm_lease_regrant grants a live lease
- * again, to the same owner or to another. */
+ * again, to the same owner or to another. Both record the change. */
 struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct key_item *item,
-                              enum lease_state state);
+                              enum change_kind kind);
 void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op,
                        const struct key_item *item);
-
-void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease);
 
 /* --- fsm_keys.c, fsm_sets.c, fsm_admin.c: each executes one operation and fills in its result. */
 

@@ -59,8 +59,7 @@ static struct outcome change(struct fsm *fsm, const struct op *op, struct lease 
     timed.ttl_ms = max_u64(expiry_ms - fsm->clock_ms, TTL_MS_MIN);
     if (replaces) {
         fsm_lease_end(fsm, lease, END_REASON_RELEASED, fsm->clock_ms);
-        lease = fsm_lease_begin(fsm, &timed, &op->keys[0], LEASE_STATE_OWN);
-        fsm_record_change(fsm, CHANGE_KIND_GRANTED, lease);
+        lease = fsm_lease_begin(fsm, &timed, &op->keys[0], CHANGE_KIND_GRANTED);
     }
     lease_extend(&fsm->table, lease, timed.ttl_ms, expiry_ms, fsm_position(fsm));
     return (struct outcome){.kind = replaces ? OUTCOME_KIND_GRANTED : OUTCOME_KIND_RENEWED,

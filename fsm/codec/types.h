@@ -572,6 +572,13 @@ struct ended_lease {
     uint32_t permit_tags[PERMITS_MAX]; /* the permit_tag() of each of its permits, then zeros */
 };
 
+/* What a new lease hides, since it replaces the last record of its key. At most one field is not 0.
+ * Only the node that applies the entry has this. */
+struct lease_past {
+    uint64_t own_token;   /* of the owner's last lease, if that was not released */
+    uint64_t clear_since; /* The table showed no release and no other owner from this token on. */
+};
+
 struct change {
     enum change_kind kind;
     struct position position;
@@ -582,6 +589,7 @@ struct change {
     enum lease_state state;
     uint64_t token;
     struct ended_lease ended;
+    struct lease_past past; /* all zeros unless the key was free */
 };
 
 /* Access the settings by index, 0..SETTINGS_COUNT - 1: a pointer to the field, its name (such as

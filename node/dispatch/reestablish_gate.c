@@ -8,6 +8,8 @@
 #include "fsm/base/alloc.h"
 #include "fsm/codec/digest.h"
 
+#define WRITE_CAP_FIRST 4096u
+
 /* What a write may do to a key, as bits. Its effects differ for its own owner and for others. */
 enum effect {
     EFFECT_GRANTS = 1 << 0,           /* The owner gets a new lease. */
@@ -36,9 +38,10 @@ static void add_continuation(struct reestablish_gate *gate, uint64_t token, uint
 void reestablish_gate_init(struct reestablish_gate *gate, size_t cap)
 {
     CHECK(cap > 0);
+    size_t write_cap = min_u64(cap, WRITE_CAP_FIRST);
     *gate = (struct reestablish_gate){
-        .writes = xcalloc(cap, sizeof *gate->writes),
-        .write_cap = cap,
+        .writes = xcalloc(write_cap, sizeof *gate->writes),
+        .write_cap = write_cap,
         .continuations = xcalloc(cap, sizeof *gate->continuations),
         .continuation_cap = cap,
     };
@@ -72,10 +75,10 @@ enum gate_verdict reestablish_gate_check(const struct reestablish_gate *gate, co
         }
         unsigned effects =
             for_all | effects_under_way(gate, digest_slice(ns_hash, item->key), owner_hash);
-        bool is_refused = is_superseded(gate, fsm, op, item) ||
-                          ((effects & EFFECT_GRANTS) != 0 && is_broken(fsm, op, item));
-        gated->keys[i] = (struct gated_key){item->if_token, is_refused};
-        is_plain = is_plain || is_refused;
+        bool superseded = is_superseded(gate, fsm, op, item);
+        bool broken = is_broken(fsm, op, item);
+        gated->keys[i].is_refused = superseded || broken;
+        is_plain = is_plain || superseded || (broken && (effects & EFFECT_GRANTS) != 0);
         must_wait = must_wait ||
                     ((effects & EFFECT_GRANTS_UNGUARDED) != 0 && (effects & EFFECT_BREAKS) != 0);
         if ((effects & EFFECT_ANSWERS_PLAIN) != 0) {
@@ -122,8 +125,7 @@ void reestablish_gate_idle(struct reestablish_gate *gate)
     gate->applied = gate->proposed;
 }
 
-void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command *gated,
-                             struct result *result)
+void reestablish_gate_answer(struct gated_command *gated, struct result *result)
 {
     CHECK(gated->key_count > 0 && gated->outcomes == NULL);
     if (result->kind != OP_KIND_RENEW || result->outcome_count != gated->key_count) {
@@ -135,11 +137,8 @@ void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command
     gated->outcomes = xcalloc(gated->key_count, sizeof *gated->outcomes);
     for (uint32_t i = 0; i < gated->key_count; i++) {
         struct outcome outcome = result->outcomes[i];
-        const struct gated_key *key = &gated->keys[i];
-        if (outcome.kind == OUTCOME_KIND_LAPSED && may_be_plain && !key->is_refused) {
+        if (outcome.kind == OUTCOME_KIND_LAPSED && may_be_plain && !gated->keys[i].is_refused) {
             outcome.kind = OUTCOME_KIND_UNAVAILABLE;
-        } else if (outcome.kind == OUTCOME_KIND_REESTABLISHED && key->if_token != 0) {
-            add_continuation(gate, outcome.token, key->if_token);
         }
         gated->outcomes[i] = outcome;
     }
@@ -150,8 +149,11 @@ void reestablish_gate_note_changes(struct reestablish_gate *gate, const struct c
 {
     for (uint32_t i = 0; i < changes_count(changes); i++) {
         struct change change = changes_get(changes, i);
-        if (change.kind == CHANGE_KIND_REGRANTED && change.ended.token != 0) {
-            add_continuation(gate, change.token, continued_since(gate, change.ended.token));
+        uint64_t own =
+            change.kind == CHANGE_KIND_REGRANTED ? change.ended.token : change.past.own_token;
+        uint64_t since = own != 0 ? continued_since(gate, own) : change.past.clear_since;
+        if (since != 0 && change.state == LEASE_STATE_OWN) {
+            add_continuation(gate, change.token, since);
         }
     }
 }

@@ -10,19 +10,22 @@
  *
  * The leader proposes the command as a *plain* renewal, which creates no lease, if for any key
  *
- *   - the lease is *superseded*: the table has a newer lease or tombstone of the same owner; or
+ *   - the lease is *superseded*: the table has a newer lease or tombstone of the same owner, which
+ *     may hide something; or
  *   - the table forbids the re-establishment, and a grant to that owner is under way.
  *
- * A plain renewal answers LAPSED for every absent key. For the command's other keys, the gate
- * changes that to UNAVAILABLE.
+ * A plain renewal answers LAPSED for every absent key. The gate changes that to UNAVAILABLE,
+ * unless the key's lease is superseded or the table forbids it. So a caller that asks again leaves
+ * out all keys that could make its next command plain.
  *
  * If both a grant to that owner and a write that may forbid it are under way, nobody knows yet how
  * they end. The command must then *wait*, unless it renews a live lease. That could lapse while the
  * callers contend, so such a command is made plain too.
  *
- * A newer lease hides nothing if it *continues* the older one: it was granted to the holder of that
- * lease, or re-established under its guard. The gate remembers some of those. Forgetting one
- * causes a LAPSED, and never a re-establishment. */
+ * A newer lease hides nothing if it *continues* the older one: at each grant since, the table
+ * showed nothing that forbade the re-establishment. Every node learns that from the changes that it
+ * applies, and remembers it for the latest tokens. Forgetting one makes a command plain, and never
+ * causes a re-establishment. */
 #ifndef NODE_DISPATCH_REESTABLISH_GATE_H_
 #define NODE_DISPATCH_REESTABLISH_GATE_H_
 
@@ -64,8 +67,7 @@ struct reestablish_gate {
 };
 
 struct gated_key {
-    uint64_t if_token; /* 0 if the key has no guard */
-    bool is_refused;   /* The command is plain because of this key. */
+    bool is_refused; /* The table or the gate forbids its re-establishment. */
 };
 
 /* What the gate keeps about one proposal. It starts as all zeros, and owns its arrays. */
@@ -78,7 +80,7 @@ struct gated_command {
     struct outcome *outcomes;
 };
 
-/* The gate remembers up to `cap` continuations, and starts with room for as many writes. */
+/* The gate remembers up to `cap` continuations. Its ring of writes starts no larger. */
 void reestablish_gate_init(struct reestablish_gate *gate, size_t cap);
 void reestablish_gate_deinit(struct reestablish_gate *gate);
 
@@ -97,10 +99,8 @@ void reestablish_gate_applied(struct reestablish_gate *gate, const struct gated_
 /* Call it when no proposal is under way. */
 void reestablish_gate_idle(struct reestablish_gate *gate);
 
-/* Reads and corrects the result of a proposal with a `key_count`. `gated` then owns the
- * outcomes. */
-void reestablish_gate_answer(struct reestablish_gate *gate, struct gated_command *gated,
-                             struct result *result);
+/* Corrects the result of a proposal with a `key_count`. `gated` then owns the outcomes. */
+void reestablish_gate_answer(struct gated_command *gated, struct result *result);
 
 /* Call it with the changes of each applied entry, on a follower too. */
 void reestablish_gate_note_changes(struct reestablish_gate *gate, const struct changes *changes);

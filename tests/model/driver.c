@@ -28,7 +28,7 @@ struct driver {
     struct permit permits[PERMITS_MAX + 1];
     struct reestablish_gate gate;
     struct gated_command gated; /* of the command that `propose` is applying */
-    bool first; /* nothing has been printed on this line yet */
+    bool first;                 /* nothing has been printed on this line yet */
 };
 
 static void serve(struct driver *driver, char *line);
@@ -392,7 +392,7 @@ static void on_result(void *ctx, uint32_t place, struct slice bytes)
         fatal("result", "malformed");
     }
     if (driver->gated.key_count > 0) {
-        reestablish_gate_answer(&driver->gate, &driver->gated, &result);
+        reestablish_gate_answer(&driver->gated, &result);
     }
     if (!driver->first) {
         (void)putchar('|');

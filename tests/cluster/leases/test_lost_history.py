@@ -125,6 +125,31 @@ def case_own_newer_token():
             await_free(node, "k")
 
 
+@pytest.mark.parametrize("torn_down, outcomes", [
+    ([], ["STALE", "REESTABLISHED", "REESTABLISHED", "REESTABLISHED"]),
+    (["ended"], ["STALE", "LAPSED", "UNAVAILABLE", "UNAVAILABLE"]),
+    (["ended", "other"], ["STALE", "LAPSED", "LAPSED", "UNAVAILABLE"]),
+], ids=["harmless", "control", "two-torn-down"])
+def case_taken_again_after_restore(torn_down, outcomes):
+    """Alice takes two lost keys again while her keeper's renewal still names their old tokens. That
+    holds no other key back. In the control her take hides Bob's teardown. The renewal then refuses
+    each key that he has had, so that the next one passes."""
+    with Cluster(1) as cluster:
+        node = cluster.leader()
+        path = save_snapshot(cluster, node)
+        tokens = {key: one(node, "take", key, "alice", ttl_ms=TTL_MS)["token"]
+                  for key in ("live", "ended", "other", "idle")}
+        restore(cluster, node, path)
+        for key in torn_down:
+            tear_down(node, key)
+        one(node, "take", "live", "alice", ttl_ms=TTL_MS)
+        for _ in range(2):
+            take_briefly(node, "ended", "alice")
+        expect(reestablish(node, tokens), *outcomes)
+        if torn_down:
+            expect(reestablish(node, {"idle": tokens["idle"]}), "REESTABLISHED")
+
+
 @pytest.mark.parametrize("is_torn_down", [True, False])
 def case_keeper_and_hidden_teardown(is_torn_down):
     """Python's keeper reports LOST, although it was paused while Bob had the key. In the control

@@ -78,6 +78,57 @@ UNIT(test_reestablish_gate__a_live_lease_never_waits)
     driver_destroy(driver);
 }
 
+/* Returns the verdict on a lease that expired and was taken again, after so many later grants. */
+static enum gate_verdict verdict_after_grants(size_t cap, unsigned grant_count)
+{
+    struct driver *driver = driver_create(NULL);
+    struct reestablish_gate gate;
+    reestablish_gate_init(&gate, cap);
+    struct ask ask = renewal;
+    ask.if_token = TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 100).token;
+    driver->clock_ms += 200;
+    for (unsigned i = 0; i <= grant_count; i++) {
+        (void)TAKE(driver, .owner = "A", .key = i == 0 ? "k" : "other");
+        reestablish_gate_note_changes(&gate, fsm_changes(driver->fsm));
+    }
+    enum gate_verdict verdict = verdict_on(&gate, driver, &ask);
+    reestablish_gate_deinit(&gate);
+    driver_destroy(driver);
+    return verdict;
+}
+
+UNIT(test_reestablish_gate__refuses_a_harmless_grant_only_once_it_is_forgotten)
+{
+    assert_int_equal(verdict_after_grants(8, 7), GATE_VERDICT_PASS);
+    assert_int_equal(verdict_after_grants(8, 8), GATE_VERDICT_PLAIN);
+}
+
+/* As after a restore, the table has never had the guarded lease. A lease of `first_owner` expires,
+ * and A takes the key. */
+static enum gate_verdict verdict_after_lease_of(const char *first_owner)
+{
+    struct driver *driver = driver_create(NULL);
+    struct reestablish_gate gate;
+    reestablish_gate_init(&gate, 8);
+    struct ask ask = renewal;
+    ask.if_token = TAKE(driver, .owner = "A", .key = "other").token;
+    (void)TAKE(driver, .owner = first_owner, .key = "k", .ttl_ms = 100);
+    reestablish_gate_note_changes(&gate, fsm_changes(driver->fsm));
+    driver->clock_ms += 200;
+    (void)TAKE(driver, .owner = "A", .key = "k");
+    reestablish_gate_note_changes(&gate, fsm_changes(driver->fsm));
+    enum gate_verdict verdict = verdict_on(&gate, driver, &ask);
+    reestablish_gate_deinit(&gate);
+    driver_destroy(driver);
+    return verdict;
+}
+
+UNIT(test_reestablish_gate__a_lost_lease_is_not_continued_through_another_owner)
+{
+    assert_int_equal(verdict_after_lease_of("A"), GATE_VERDICT_PASS);
+    assert_int_equal(verdict_after_lease_of("B"), GATE_VERDICT_PLAIN);
+}
+
 /* Returns the first outcome of a resent command of so many keys, whose first attempt was plain. */
 static enum outcome_kind outcome_of_resent(uint32_t key_count)
 {
@@ -93,7 +144,7 @@ static enum outcome_kind outcome_of_resent(uint32_t key_count)
     struct gated_command gated = {0};
     assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &op, &gated), GATE_VERDICT_PASS);
     struct result result = driver_repeat(driver, &op, driver->sequence);
-    reestablish_gate_answer(&gate, &gated, &result);
+    reestablish_gate_answer(&gated, &result);
     enum outcome_kind kind = result.outcomes[0].kind;
     gated_command_clear(&gated);
     reestablish_gate_deinit(&gate);
@@ -133,7 +184,7 @@ UNIT(test_reestablish_gate__corrects_a_copy_that_is_resent_while_a_plain_attempt
                      GATE_VERDICT_PASS);
     (void)driver_run(driver, &first);
     struct result result = driver_repeat(driver, &copy, driver->sequence);
-    reestablish_gate_answer(&gate, &gated[1], &result);
+    reestablish_gate_answer(&gated[1], &result);
     assert_int_equal(result.outcomes[0].kind, OUTCOME_KIND_UNAVAILABLE);
     assert_int_equal(result.outcomes[1].kind, OUTCOME_KIND_RENEWED);
     gated_command_clear(&gated[0]);

@@ -198,7 +198,8 @@ static const struct step permits[] = {
     }
 #define GUARD_SITUATIONS                                                                           \
     {                                                                                              \
-        "REESTABLISHED", "a hidden owner", "a wait at the gate", "STALE"                           \
+        "REESTABLISHED", "a hidden owner", "a hidden gap", "a harmless grant",                     \
+            "a wait at the gate", "STALE"                                                          \
     }
 #define HTTP_SITUATIONS                                                                            \
     {                                                                                              \

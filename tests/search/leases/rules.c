@@ -3,6 +3,7 @@
  * checks the promises, on which callers rely whatever those parts say. */
 #include <string.h>
 
+#include "fsm/fsm_state.h"
 #include "fsm/snapshot/invariants.h"
 #include "tests/search/leases/world.h"
 
@@ -150,18 +151,24 @@ static bool check_guard(struct knowledge *known, const struct attempt *attempt)
     search_reach(kind == OUTCOME_KIND_LAPSED && (known->history & HISTORY_HAD_AGAIN) &&
                      (known->history & HISTORY_OTHER_OWNER),
                  "a hidden owner");
+    search_reach(kind == OUTCOME_KIND_LAPSED &&
+                     known->history == (HISTORY_HAD_AGAIN | HISTORY_UNKNOWN) && !is_forgotten,
+                 "a hidden gap");
+    search_reach(kind == OUTCOME_KIND_REESTABLISHED && known->history == HISTORY_HAD_AGAIN &&
+                     !known->has_grant_under_way,
+                 "a harmless grant");
+    uint64_t reasons = known->history & ~(uint64_t)HISTORY_HAD_AGAIN;
     if (kind == OUTCOME_KIND_LAPSED) {
-        search_require(known->history != 0 || is_forgotten || known->has_grant_under_way,
+        search_require(reasons != 0 || is_forgotten || known->has_grant_under_way,
                        "guard: LAPSED has one of its reasons");
         return true;
     }
-    if (known->has_grant_under_way) { /* it forbids nothing itself, and must hide nothing */
-        known->history &= ~(uint64_t)HISTORY_HAD_AGAIN;
-    }
+    /* The leader judges by its table from before a grant that is under way. */
+    bool hides_gap = (known->history & HISTORY_UNKNOWN) && !known->has_grant_under_way;
     search_require(!(known->history & HISTORY_RELEASED), "guard: this lease was released");
     search_require(!(known->history & HISTORY_OTHER_OWNER), "guard: another owner had the key");
     search_require(!(known->history & HISTORY_TORN_DOWN), "guard: the caller tore it down");
-    search_require(known->history == 0 && !is_forgotten, "guard: the history is unknown");
+    search_require(!hides_gap && !is_forgotten, "guard: the history is unknown");
     return false;
 }
 
@@ -344,9 +351,11 @@ static void note_history(struct world *world, const struct attempt *attempt,
     } else if (is_written && lease->state == 0 && step->op != OP_KIND_PURGE) {
         known->history |= HISTORY_RELEASED;
     }
-    if (is_written && is_held_by(lease, owner) && !is_held_by(&before->leases[KEY_K], owner) &&
-        step->guard == GUARD_NONE) {
-        known->history |= HISTORY_HAD_AGAIN;
+    if (is_written && is_held_by(lease, owner) && !is_held_by(&before->leases[KEY_K], owner)) {
+        bool is_unknown = before->leases[KEY_K].state == 0 && !attempt->remembers_end &&
+                          world->fsm->table.forgotten.token >= known->granted[0] &&
+                          step->guard == GUARD_NONE;
+        known->history |= HISTORY_HAD_AGAIN | (is_unknown ? HISTORY_UNKNOWN : 0);
     }
     bool may_grant = step->op == OP_KIND_TAKE || step->op == OP_KIND_CLAIM ||
                      step->op == OP_KIND_ACQUIRE || step->reestablish;

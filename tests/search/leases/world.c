@@ -143,7 +143,7 @@ static struct result propose(uint64_t origin, struct op op)
     reestablish_gate_proposed(&world->gate, &op, &gated);
     struct result result = apply_numbered(origin, &op);
     if (gated.key_count > 0) {
-        reestablish_gate_answer(&world->gate, &gated, &result);
+        reestablish_gate_answer(&gated, &result);
         world->leader_table = NULL;
     }
     if (world->leader_table == NULL) {

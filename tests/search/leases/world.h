@@ -128,7 +128,8 @@ enum history {
     HISTORY_RELEASED = 1,
     HISTORY_OTHER_OWNER = 2,
     HISTORY_TORN_DOWN = 4,
-    HISTORY_HAD_AGAIN = 8,
+    HISTORY_HAD_AGAIN = 8, /* This alone forbids nothing. */
+    HISTORY_UNKNOWN = 16,  /* Its owner got it again when its tombstone may have been forgotten. */
 };
 
 struct knowledge {
