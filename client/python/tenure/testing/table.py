@@ -293,7 +293,7 @@ class LeaseTable:
         self._ages: list[tuple[int, bytes, bytes]] = []  # likewise
         self._forgotten_until_ms = 0
         self._forgotten_token = 0
-        # Of each lease, the oldest token that it continues by regrants or under a guard.
+        # Of each lease, the oldest token that it continues without hiding anything.
         self._first_tokens: dict[tuple[bytes, bytes], int] = {}
         self._first_version = token_floor  # an earlier table's set versions are smaller
         self._owners_forgotten_version = token_floor
@@ -345,12 +345,17 @@ class LeaseTable:
         done: dict[bytes, Decision] = {}
         distinct = {item.key: item for item in reversed(items)}
         superseded = {key for key, item in distinct.items() if self._is_superseded(ask, item)}
+        refused = superseded | {
+            key
+            for key, item in distinct.items()
+            if item.if_token is not None and self._is_gone_for_good(ask, key, item.if_token)
+        }
         if superseded:  # a node then re-establishes none of the keys
             ask = replace(ask, verb=Verb.RENEW, permits=())
         for item in items:
             if item.key not in done:
                 decision = self._decide_key(ask, item)
-                if superseded and decision.kind is Kind.LAPSED and item.key not in superseded:
+                if superseded and decision.kind is Kind.LAPSED and item.key not in refused:
                     decision = Decision(Kind.UNAVAILABLE)
                 done[item.key] = decision
         return [done[item.key] for item in items]
@@ -531,6 +536,16 @@ class LeaseTable:
             return last.reason is not Reason.RELEASED and last.first_token > item.if_token
         return self._first_tokens[name] > item.if_token
 
+    def _clear_since(self, ask: Ask, item: KeyItem) -> int:
+        """The oldest token that a grant of this free key continues."""
+        last = self._tombstones.get((ask.namespace, item.key))
+        if last is None:
+            since = self._forgotten_token + 1
+            return since if item.if_token is None else min(since, item.if_token)
+        if last.owner != ask.owner or last.reason is Reason.RELEASED:
+            return last.token + 1
+        return last.first_token if last.state is State.OWN else last.token
+
     def _grace(self, ask: Ask, key: bytes) -> Decision | None:
         if ask.grace_ms is None:
             return None
@@ -619,12 +634,14 @@ class LeaseTable:
     ) -> Decision:
         held_before = lease is not None and lease.owner == ask.owner
         taken_from = replace(lease) if lease is not None and not held_before else None
+        first_token = self._clear_since(ask, item) if lease is None else None
         if lease is None:
             lease = self._begin(ask, item)
         else:
             self._regrant(ask, item, lease)
         if not held_before:
-            first_token = min(lease.token, item.if_token or lease.token)
+            is_own = lease.state is State.OWN
+            first_token = first_token if first_token and is_own else lease.token
             self._first_tokens[(lease.namespace, lease.key)] = first_token
         if ask.permits:
             self._grant_permits(lease, ask.permits)
