@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from tenure import Kind, LockTimeoutError, Permit
+from tenure import Kind, LockTimeoutError, Permit, aio
 from tenure._internal.rpc import lines, places, slots
 
 pytestmark = pytest.mark.pure
@@ -92,19 +92,27 @@ async def outage(world, length_ms):
     world.node._clock_offset_ms += length_ms
 
 
-@pytest.mark.parametrize("kind", ["fair lock", "lock"])
-async def test_few_waiters_of_a_key_wait_at_the_node_and_all_keep_their_order(world, remote, kind):
-    crowd = await Crowd(world).gather_locks(kind)
+async def test_few_waiters_of_a_key_wait_at_the_node_and_all_keep_their_order(world, remote):
+    crowd = await Crowd(world).gather_locks("fair lock")
     await world.at(55_000)  # Each wait has needed a second call by then.
     assert len(world.node._waiters) <= FEW
     assert await crowd.drain() <= STEP_MS
     assert list(crowd.served_ms)[FEW:] == CROWD[FEW:]
 
 
-@pytest.mark.parametrize("kind, length_ms", [*((kind, 1000) for kind in ASKS), ("lock", 12_000)])
-async def test_a_crowd_comes_back_from_an_outage_in_its_order(world, remote, kind, length_ms):
-    crowd = await Crowd(world).gather_locks(kind)
+@pytest.mark.parametrize("length_ms", [1000, 12_000])
+async def test_all_waiters_for_a_plain_lock_return_to_the_node(world, remote, length_ms):
+    crowd = await Crowd(world).gather_locks("lock")
     await outage(world, length_ms)
+    await world.at(world.ms + 2000)
+    assert len(world.node._waiters) == len(CROWD)
+    assert await crowd.drain() <= STEP_MS
+
+
+@pytest.mark.parametrize("kind", ["fair lock", "semaphore"])
+async def test_a_crowd_comes_back_from_an_outage_in_its_order(world, remote, kind):
+    crowd = await Crowd(world).gather_locks(kind)
+    await outage(world, 1000)
     await world.at(world.ms + 2000)
     assert len(world.node._waiters) <= FEW + 10  # The old front waits beside a new one.
     assert await crowd.drain() <= STEP_MS
@@ -171,6 +179,29 @@ async def test_a_waiter_behind_the_front_keeps_its_place_before_other_programs(w
     await world.at(12_000)
     await crowd.drain()
     assert list(crowd.served_ms) == [*CROWD, "other"]
+
+
+@pytest.mark.parametrize("kind", ["lock", "fair lock"])
+@pytest.mark.parametrize("burst, ours, theirs", [(0, 6, 4), (0, 12, 4), (0, 30, 9), (8, 6, 4)])
+async def test_two_programs_share_a_lock_by_their_numbers_of_waiters(
+        world, remote, tmp_path, kind, burst, ours, theirs):
+    """A line of nine is short. The callers of a burst take one turn each."""
+    async def work(client, stays):
+        while len(served) < 3 * len(callers):
+            lease = await ASKS[kind](client, ttl_ms=TTL_MS)
+            served.append(client)
+            await asyncio.sleep(STEP_MS / 1000)
+            await lease.release()
+            if not stays:
+                break
+
+    (tmp_path / "other").symlink_to(world.node.socket_path)  # Clients of one path share a line.
+    served, we = [], world.client()
+    async with aio.Client(tmp_path / "other") as they:
+        callers = [(we, False)] * burst + [(we, True)] * ours + [(they, True)] * theirs
+        await asyncio.gather(*(work(*caller) for caller in callers))
+    two_rounds = served[len(callers):][:2 * (ours + theirs)]
+    assert two_rounds.count(we) == pytest.approx(2 * ours, abs=1)
 
 
 async def test_the_waiters_of_a_thread_pool_keep_their_places_in_a_stall(world, network_port):

@@ -11,7 +11,8 @@ ticket, but the refusal that drew it has a position, which is the member's rank.
 A member keeps its rank when its ticket has expired. Those behind it give theirs up and draw again.
 
 The front of a line waits at the node. It has the first sure members, and the doubtful ones among
-them. So it has the oldest ticket, whatever has become of the doubtful ones.
+them. So it has the oldest ticket, whatever has become of the doubtful ones. Without tickets the
+front is the whole line: such a waiter has a place only at the node, and others would overtake it.
 
 There is no lock, as in ``slots``. A race can only make a waiter ask once more, or a second late.
 """
@@ -67,11 +68,10 @@ class Member:
 class Line:
     """The waiters of one lane with equal requests, of which ``places`` can be granted at once."""
 
-    def __init__(self, places: int, has_tickets: bool, is_remote: bool) -> None:
-        self.places, self._is_remote = places, is_remote
-        self.turns = min(places, _TURNS_MAX) if is_remote else 1  # lapsed members that ask at once
-        # A node serves claims in their order of arrival, so they go there one at a time.
-        self._spare = _SPARE if has_tickets else 0
+    def __init__(self, places: int, has_rear: bool) -> None:
+        """In a line that ``has_rear``, members can stay behind the front."""
+        self.places, self.has_rear = places, has_rear
+        self.turns = min(places, _TURNS_MAX) if has_rear else 1  # lapsed members that ask at once
         # The references are weak so that an interrupt on the way out cannot block the line.
         self._entries: list[_Entry] = []
         self._first: _Entry | None = None
@@ -132,7 +132,7 @@ class Line:
     def is_short(self) -> bool:
         """True if all members may wait at the node, in whatever order. That saves each a poll, and
         the node keeps their tickets while the program stands still."""
-        if not self._is_remote:
+        if not self.has_rear:
             return True
         last = (entry[-1]() for entry in self._entries[-2:-1])
         return len(self) <= self._width() + _SHORT and all(one and one.is_front for one in last)
@@ -162,7 +162,7 @@ class Line:
         if self.may_have_lapsed:
             for one in self.lapsed(self.turns):
                 one.wake()
-        if self._is_remote:
+        if self.has_rear:
             self._fill_front()
         first = next((one for one in self._sure() if not one.is_at_node), None)
         if first is not None and not self.is_first(first):
@@ -181,10 +181,10 @@ class Line:
         sure: list[Member] = []
         doubtful: list[Member] = []
         for one in self.members():
-            if one.rank is None or at_ns >= one.lapse_ns or len(sure) == width + self._spare:
+            if one.rank is None or at_ns >= one.lapse_ns or len(sure) == width + _SPARE:
                 break
             (doubtful if one.is_doubtful else sure).append(one)
-        if all(one.is_front for one in sure[: width + self._spare // 4]):
+        if all(one.is_front for one in sure[: width + _SPARE // 4]):
             sure = []
         for one in doubtful[: width + _SHORT + _DOUBTFUL_SPARE] + sure:
             if not one.is_front:

@@ -72,12 +72,13 @@ class Place(Member):
             lapse_ns = self._half_life_ns() if self.is_at_node else self.lapse_ns
             left = Ticket(self.rank, self.is_doubtful, lapse_ns, self.expiry_ms, self._by_permits)
             self._pool.waits.keep_ticket(self._name, left)
-        if not (self._is_remote or self._lanes[Lane.WAIT].waiting or self._line.may_have_lapsed):
-            self._line.remove(self)  # The others all wait at the node.
+        line = self._line
+        if not (line.has_rear or self._lanes[Lane.WAIT].waiting or line.may_have_lapsed):
+            line.remove(self)  # The others all wait at the node.
             return
         if is_granted:
             self._tell_of_grant()
-        self._line.leave(self)
+        line.leave(self)
 
     # --- what to do next ---
 
@@ -154,7 +155,7 @@ class Place(Member):
         self.is_at_node, self._polled_ns, self._calls_heard = False, now_ns(), calls
         if self.rank is None:
             self.rank, self.is_doubtful = (position.index, position.place), False
-            self.is_front = not self._is_remote
+            self.is_front = not line.has_rear
             line.put(self)
         elif has_expired:
             self.is_doubtful, is_news = False, True
@@ -207,7 +208,7 @@ class Place(Member):
         name = (asked.namespace, None if self._by_permits else self.key, asked.method,
                 asked.permits, asked.destroy, asked.grace_ms, item.if_token, item.identity)
         if (known := lines.get(name)) is None or (line := known()) is None:
-            line = Line(self._places(), self._has_ticket, self._is_remote)
+            line = Line(self._places(), self._has_ticket and self._is_remote)
             lines[name] = weakref.ref(line, partial(lines.pop, name))
         self._line = line
         line.put(self)
