@@ -1,6 +1,7 @@
 """Crowds of equal waiters in virtual time: how many need a connection, their order, their pace."""
 
 import asyncio
+from dataclasses import dataclass, field
 from itertools import pairwise
 
 import pytest
@@ -202,6 +203,36 @@ async def test_two_programs_share_a_lock_by_their_numbers_of_waiters(
         await asyncio.gather(*(work(*caller) for caller in callers))
     two_rounds = served[len(callers):][:2 * (ours + theirs)]
     assert two_rounds.count(we) == pytest.approx(2 * ours, abs=1)
+
+
+@pytest.mark.parametrize("verb", ["claim", "acquire"])
+@pytest.mark.parametrize("kind", [bytes, bytearray, lambda data: memoryview(bytearray(data))])
+async def test_a_wait_takes_any_kind_of_bytes(world, verb, kind):
+    client, how = world.client(), {"meta": kind(b"meta"), "identity": kind(b"id")}
+    await client.claim("box", ttl_ms=1000, owner="you")
+    assert await getattr(client, verb)("box", ttl_ms=TTL_MS, wait_ms=2000, **how)
+    lease = await client.owner("box")
+    assert (lease.meta, lease.identity) == (b"meta", b"id")
+
+
+@pytest.mark.parametrize("permits", [False, True])
+async def test_a_wait_takes_arguments_that_have_no_hash(world, permits):
+    class Text(str):
+        __hash__ = None
+
+    class Number(int):
+        __hash__ = None
+
+    @dataclass(frozen=True)
+    class Tagged(Permit):
+        tags: list = field(default_factory=list)
+
+    client = world.client()
+    await client.claim("box", ttl_ms=1000, owner="you")
+    how = {"permits": [Tagged("pool", limit=Number(2))]} if permits else {"grace_ms": Number(0)}
+    ask = client.acquire if permits else client.claim
+    assert await ask(Text("box"), ttl_ms=TTL_MS, wait_ms=2000, owner=Text("me"), **how)
+    assert (await client.withdraw(Text("box"))).count == 0
 
 
 async def test_the_waiters_of_a_thread_pool_keep_their_places_in_a_stall(world, network_port):

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import sys
 import weakref
+from dataclasses import replace
 from functools import partial
 
-from tenure._internal.protocol.protocol import Request
+from tenure._internal.protocol.protocol import Request, encode_request
 from tenure._internal.rpc.call import PAUSE_NS_MIN
 from tenure._internal.rpc.lines import Line, Member
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.slots import Bell, Lane, Slot
 from tenure._internal.rpc.waits import Ticket
-from tenure.results import Outcome
+from tenure.results import Item, Outcome
 
 # The pause between polls grows with the number of waiters that poll, so that together they make
 # 500 calls a second at most.
@@ -40,7 +41,7 @@ class Place(Member):
         self.bell = Bell(pool.runtime)
         super().__init__(request.owner, request.items[0].key, self.bell.ring)
         self._pool, self._request, self._lanes = pool, request, pool.lanes(stamp)
-        self._name = (request.namespace, self.key, self.owner)
+        self._name = (request.namespace, self.key.encode(), self.owner)
         self._has_ticket = request.method == "acquire"
         self._ticket_ms = min(max(request.ttl_ms or 0, _TICKET_MS_MIN), _TICKET_MS_MAX)
         # True if a permit refuses it, and not its own key. Its line then has any key's waiters.
@@ -204,9 +205,12 @@ class Place(Member):
         line.moved_ns = now_ns()
 
     def _join(self) -> None:
+        """A line is named by the bytes of what its members ask alike, since an argument may be
+        mutable or have no hash."""
         asked, item, lines = self._request, self._request.items[0], self._lanes[Lane.WAIT].lines
-        name = (asked.namespace, None if self._by_permits else self.key, asked.method,
-                asked.permits, asked.destroy, asked.grace_ms, item.if_token, item.identity)
+        items = (Item("" if self._by_permits else self.key, item.if_token, None, item.identity),)
+        alike = replace(asked, owner=None, items=items, ttl_ms=None, wait_ms=None, stay=False)
+        name = encode_request(alike, 0)
         if (known := lines.get(name)) is None or (line := known()) is None:
             line = Line(self._places(), self._has_ticket and self._is_remote)
             lines[name] = weakref.ref(line, partial(lines.pop, name))
