@@ -12,6 +12,9 @@ from harness import free_port
 from keeper_bed import LONG_MS, wait_for
 from tenure import Client, Kind, UnavailableError
 from tenure._internal.lease.keeping import Keeping
+from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.slots import Bell
+from tenure._internal.rpc.threads import THREADS, run
 
 STEPS_MIN = 10
 
@@ -207,3 +210,28 @@ def test_a_lack_of_threads_is_not_taken_for_the_exception_that_the_caller_handle
     except ValueError:
         with pytest.raises(UnavailableError, match="cannot start the thread"):
             client.lock("a", ttl_ms=LONG_MS).acquire()
+
+
+@pytest.mark.pure
+def test_a_second_thread_can_ring_a_bell_before_any_line_of_the_first():
+    def overtake(frame, event, _):
+        if event == "line" and next(lines) == line:
+            second = threading.Thread(target=bell.ring)
+            second.start()
+            second.join()
+        return overtake
+
+    for line in itertools.count():
+        bell, lines, tracer = Bell(THREADS), itertools.count(), sys.gettrace()
+        run(bell.wait(0))  # A wait that has timed out is still noted.
+        sys.settrace(overtake)
+        try:
+            bell.ring()
+        finally:
+            sys.settrace(tracer)
+        until_ns = now_ns() + 10 * 10**9
+        run(bell.wait(until_ns))
+        assert now_ns() < until_ns
+        if next(lines) <= line:
+            break
+    assert line >= 4

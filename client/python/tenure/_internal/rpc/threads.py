@@ -17,6 +17,7 @@ import traceback
 from types import BuiltinFunctionType
 from typing import Any, Callable, Coroutine, Generic, TypeVar
 
+from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.rpc.greenlets import wait_in_process
 from tenure._internal.rpc.process import NEVER_NS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import SLICE_S, Latch, Work, is_ready
@@ -94,8 +95,12 @@ class _Latch(Latch):
 
     def open(self) -> None:
         self.is_open = True
-        while self._waiters:
-            self._waiters.pop().release()
+        try:
+            while self._waiters:
+                self._waiters.pop().release()
+        except IndexError as error:  # Another thread has woken the last one.
+            if not is_raised_in(error, frozenset((__name__,))):
+                raise
 
     async def wait(self, until_ns: int = NEVER_NS) -> bool:
         waiter = threading.Lock()
