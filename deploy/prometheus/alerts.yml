@@ -77,11 +77,11 @@ groups:
           summary: "{{ $labels.instance }} reports {{ $labels.warning }}."
 
       # Each election raises the term. The cluster's highest term counts, because that of a new or
-      # returning node jumps without an election.
+      # returning node jumps without an election. A recovery skips 16384 terms, which do not count.
       - alert: TenureFrequentElections
         expr: >-
-          max by (cluster) (tenure_raft_term)
-          - min_over_time((max by (cluster) (tenure_raft_term) > 0)[15m:15s]) > 4
+          (max by (cluster) (tenure_raft_term)
+          - min_over_time((max by (cluster) (tenure_raft_term) > 0)[15m:15s])) % 16384 > 4
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} elections in 15 minutes. Check the network and the disks."

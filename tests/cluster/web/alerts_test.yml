@@ -220,6 +220,27 @@ tests:
         eval_time: 10m
         exp_samples: [{labels: '{}', value: 1}]
 
+  - name: TenureFrequentElections is silent (a recovery)
+    interval: 1m
+    input_series:
+      - {series: 'tenure_raft_term{instance="a"}', values: 2x4 _x2 16387x12}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TenureFrequentElections",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+
+  - name: TenureFrequentElections fires (four more elections after a recovery)
+    interval: 1m
+    input_series:
+      - {series: 'tenure_raft_term{instance="a"}', values: 2x4 16387 16388 16389 16390 16391x10}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TenureFrequentElections",alertstate="firing"})
+        eval_time: 8m30s
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TenureFrequentElections",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{}', value: 1}]
+
   - name: TenureFrequentElections is silent (four elections)
     interval: 1m
     input_series:
