@@ -39,11 +39,13 @@ static const struct digest_vote_report *word_at(const struct digest_vote_node *s
 static struct tally count(const struct digest_vote *digest_vote,
                           const struct digest_vote_report *own);
 static enum weight weigh(const struct digest_vote *digest_vote, const struct tally *tally);
+static bool has_majority(const struct tally *tally);
 static bool replaces(const struct digest_vote *digest_vote, const struct tally *tally);
 static void conclude(struct digest_vote *digest_vote, const struct tally *tally, uint64_t now_ns);
 static void absolve(struct digest_vote *digest_vote);
 static bool speaks(const struct digest_vote *digest_vote);
 static bool is_recalled(const struct digest_vote *digest_vote);
+static uint64_t quiet_until_ns(const struct digest_vote *digest_vote);
 
 void digest_vote_init(struct digest_vote *digest_vote, uint64_t applied_index)
 {
@@ -131,7 +133,7 @@ bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns)
     }
     return digest_vote->said_index != digest_vote->applied_index && digest_vote->voter_count > 0 &&
            (digest_vote->asked_index == digest_vote->applied_index ||
-            now_ns >= digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS);
+            now_ns >= quiet_until_ns(digest_vote));
 }
 
 void digest_vote_record(struct digest_vote *digest_vote, uint64_t digest)
@@ -232,8 +234,10 @@ bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
     if (strong->index != 0) {
         conclude(digest_vote, strong, now_ns);
     }
-    if (!speaks(digest_vote) || is_recalled(digest_vote)) {
-        /* Only a majority can overturn the verdict DIFFERS, or one from before a restart. */
+    bool is_outvoted = has_majority(suspect) && suspect->digest != suspect->own;
+    if (!speaks(digest_vote) || (is_recalled(digest_vote) && !is_outvoted)) {
+        /* Only a majority can overturn the verdict DIFFERS, or one from before a restart. But a
+         * restarted node must learn that it is outvoted, or it would lead without serving. */
         digest_vote->suspect_since_ns = 0;
     } else if (suspect->index > strong->index) {
         if (digest_vote->suspect_since_ns == 0) {
@@ -258,7 +262,7 @@ uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote)
     uint64_t next_ns = UINT64_MAX;
     if (digest_vote->said_index != digest_vote->applied_index && digest_vote->voter_count > 0 &&
         !digest_vote->moved) {
-        next_ns = digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS;
+        next_ns = quiet_until_ns(digest_vote);
     }
     if (digest_vote->suspect_since_ns != 0) {
         next_ns = min_u64(next_ns, digest_vote->suspect_since_ns + digest_vote->timeout_ns);
@@ -466,4 +470,12 @@ static bool speaks(const struct digest_vote *digest_vote)
 static bool is_recalled(const struct digest_vote *digest_vote)
 {
     return digest_vote->recalled_until_index != 0;
+}
+
+/* Returns when an idle node compares its last index. A restart may have healed a split, and a
+ * leader in a split appends nothing, so only that comparison can end the outage. */
+static uint64_t quiet_until_ns(const struct digest_vote *digest_vote)
+{
+    bool hurries = is_recalled(digest_vote) && speaks(digest_vote);
+    return digest_vote->quiet_since_ns + (hurries ? DIGEST_VOTE_TIMEOUT_NS : DIGEST_VOTE_QUIET_NS);
 }

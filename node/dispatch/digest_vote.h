@@ -3,9 +3,9 @@
  *
  * All nodes compute a digest of their whole state at the same log indexes, and the voters send
  * theirs to the others. One is computed whenever a multiple of DIGEST_VOTE_STEP is reached. When
- * nothing was applied for DIGEST_VOTE_QUIET_NS, one is computed at the last index, and the others
- * answer with theirs at once. Only voters of the current configuration that have a digest for the
- * index count. There are three verdicts:
+ * nothing was applied for DIGEST_VOTE_QUIET_NS (a second after a restart in a split), one is
+ * computed at the last index, and the others answer with theirs at once. Only voters of the current
+ * configuration that have a digest for the index count. There are three verdicts:
  *
  *   EQUAL    this node has the majority's digest, or no voter is known to differ
  *   DIFFERS  the majority agrees on another state: this one is wrong
@@ -106,7 +106,7 @@ void digest_vote_set_timeout(struct digest_vote *digest_vote, uint64_t timeout_n
 
 /* Call after digest_vote_init() with the verdict, DIFFERS or SPLIT, that this node had before it
  * restarted. It stands until a snapshot replaces the state, or a conclusive comparison follows
- * digest_vote_replayed(). */
+ * digest_vote_replayed(). SPLIT also becomes DIFFERS if most of those that report outvote it. */
 void digest_vote_recall(struct digest_vote *digest_vote, enum digest_vote_verdict verdict);
 
 /* Records that the state includes the whole log that this node had when it started. A match at an
@@ -128,7 +128,7 @@ bool digest_vote_applied(struct digest_vote *digest_vote, uint64_t index);
 void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index);
 
 /* Returns true if the caller must compute a state digest now and pass it to digest_vote_record():
- * the last applied index has none yet, and either nothing was applied for DIGEST_VOTE_QUIET_NS or a
+ * the last applied index has none yet, and either the log has been quiet for long enough or a
  * voter has sent its digest for that index. */
 bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns);
 

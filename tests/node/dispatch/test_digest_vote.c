@@ -392,6 +392,39 @@ UNIT(test_digest_vote__a_recalled_verdict_needs_a_match_after_the_replay)
     }
 }
 
+/* Too few voters run for a conclusive comparison. That can condemn the node, but not clear it. */
+UNIT(test_digest_vote__a_recalled_split_ends_if_the_node_is_outvoted)
+{
+    static const struct {
+        const char *said;
+        enum digest_vote_verdict verdict;
+    } cases[] = {{"abb--", DIFFERS}, {"aab--", SPLIT}, {"aa---", SPLIT},
+                 {"ab---", SPLIT},   {"abc--", SPLIT}, {"aaa--", EQUAL}};
+    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct bed bed;
+        bed_init(&bed, 5, true);
+        digest_vote_recall(&bed.agreement, SPLIT);
+        digest_vote_replayed(&bed.agreement);
+        speak(&bed, STEP, cases[i].said);
+        (void)judge(&bed);
+        bed.now_ns += DIGEST_VOTE_TIMEOUT_NS;
+        assert_int_equal(judge(&bed), cases[i].verdict);
+    }
+}
+
+UNIT(test_digest_vote__a_recalled_split_does_not_wait_for_the_quiet_minute)
+{
+    struct bed bed;
+    bed_init(&bed, 3, true);
+    digest_vote_recall(&bed.agreement, SPLIT);
+    assert_false(digest_vote_applied(&bed.agreement, 7));
+    assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
+    uint64_t due_ns = bed.now_ns + DIGEST_VOTE_TIMEOUT_NS;
+    assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), due_ns);
+    assert_false(digest_vote_quiet(&bed.agreement, due_ns - 1));
+    assert_true(digest_vote_quiet(&bed.agreement, due_ns));
+}
+
 UNIT(test_digest_vote__a_wrong_node_with_few_peers)
 {
     static const struct {
