@@ -48,8 +48,9 @@ struct log_audit {
     uint64_t poll_ns;
     /* Where each member's log ends, indexed by its position in the configuration. */
     struct log_end ends[REPLICA_MEMBERS_MAX];
-    uint64_t round_ns; /* When the current round of reports began. */
-    bool warned;       /* True once this node has logged a standstill since then. */
+    uint64_t round_ns;   /* When the current round of reports began. */
+    uint64_t led_ns;     /* When this node last had a leader. */
+    uint64_t awaited_id; /* The node with the most recent log in a standstill since then, or 0. */
 
     /* The term of the last leader whose AppendEntries this process has received, and the highest
      * commit index in them. */
@@ -114,6 +115,11 @@ void log_audit_start(struct log_audit *audit)
 bool log_audit_incomplete(const struct log_audit *audit)
 {
     return audit->incomplete;
+}
+
+uint64_t log_audit_awaited(const struct log_audit *audit)
+{
+    return audit->incomplete ? audit->awaited_id : 0;
 }
 
 bool log_audit_admits(struct log_audit *audit, const struct raft_message *message)
@@ -209,7 +215,10 @@ void log_audit_turn(struct log_audit *audit, uint64_t now_ns)
         return;
     }
     bool led = raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0;
-    if (!led && now_ns >= audit->poll_ns) {
+    if (led) {
+        audit->led_ns = now_ns;
+        audit->awaited_id = 0;
+    } else if (now_ns >= audit->poll_ns) {
         audit->poll_ns = now_ns + POLL_PERIOD_NS;
         audit_poll_members(audit);
         audit_warn_of_standstill(audit);
@@ -293,7 +302,7 @@ static void audit_begin_round(struct log_audit *audit)
     }
     audit->round_ns = audit->replica->now_ns;
     audit->poll_ns = 0;
-    audit->warned = false;
+    audit->awaited_id = 0;
 }
 
 /* Returns true if this node may help to elect a candidate whose log ends at `term` and `index`. If
@@ -338,7 +347,7 @@ static void audit_warn_of_standstill(struct log_audit *audit)
 {
     struct replica *replica = audit->replica;
     const struct raft *raft = &replica->raft;
-    if (audit->warned || replica->now_ns < audit->round_ns + STANDSTILL_NS) {
+    if (replica->now_ns < max_u64(audit->round_ns, audit->led_ns) + STANDSTILL_NS) {
         return;
     }
     struct log_end best = {.term = guard_log_term(replica->guard), .index = raft->last_stored};
@@ -349,8 +358,9 @@ static void audit_warn_of_standstill(struct log_audit *audit)
             best = *end;
         }
     }
-    if (best.node_id != 0 && audit_may_elect(audit, best.term, best.index)) {
-        audit->warned = true;
+    uint64_t logged_id = audit->awaited_id;
+    audit->awaited_id = audit_may_elect(audit, best.term, best.index) ? best.node_id : 0;
+    if (audit->awaited_id != 0 && audit->awaited_id != logged_id) {
         replica_log(replica, 1,
                     "event=log_incomplete node=%016" PRIx64
                     " reported_index=%llu: all voters have reported, but there is no leader; that "

@@ -45,6 +45,10 @@ void log_audit_start(struct log_audit *audit);
 
 bool log_audit_incomplete(const struct log_audit *audit);
 
+/* Returns the node with the most recent log, if this one has long waited for a candidate with that
+ * log although all voters have reported. Otherwise returns 0. */
+uint64_t log_audit_awaited(const struct log_audit *audit);
+
 /* Inspects a received Raft message before the guard sees it. Returns false if the caller must drop
  * the message, such as a vote that this node must not take part in because its log may lack entries
  * that it acknowledged. */

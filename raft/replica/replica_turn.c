@@ -353,6 +353,7 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
     out_view->append_refused = replica->disk_full;
     out_view->disk_full = out_view->disk_low || out_view->append_refused;
     out_view->log_incomplete = log_audit_incomplete(replica->audit);
+    out_view->awaited_id = log_audit_awaited(replica->audit);
     if (out_view->leader) {
         out_view->leader_id = out_view->transferring ? 0 : replica->identity.node_id;
         out_view->clock_lost_ms =
