@@ -46,9 +46,9 @@ struct health *health_monitor_reports(struct health_monitor *monitor);
 
 /* Call in each turn of the event loop, after replica_turn(). Updates this node's lag and sends its
  * health report when due. Pass `unfit` if this node should not lead for a reason that the caller
- * knows. Returns true if it began a leadership transfer, which needs another turn of the
- * replica. */
-bool health_monitor_turn(struct health_monitor *monitor, bool unfit);
+ * knows, and `is_quarantined` if the reason is that its table differs from the majority's. Returns
+ * true if it began a leadership transfer, which needs another turn of the replica. */
+bool health_monitor_turn(struct health_monitor *monitor, bool unfit, bool is_quarantined);
 
 void health_monitor_summary(const struct health_monitor *monitor,
                             struct dispatch_health *out_health);

@@ -39,6 +39,7 @@ enum cause {
     CAUSE_ONE_WAY,
     CAUSE_UDP_ONLY,
     CAUSE_LOG_INCOMPLETE,
+    CAUSE_QUARANTINED,
     CAUSE_DISK_STALLED,
     CAUSE_DISK_FULL,
     CAUSE_DISK_SLOW,
@@ -59,6 +60,7 @@ static const char *const cause_fields[CAUSE_NONE] = {
     [CAUSE_BEHIND] = "names_behind",
     [CAUSE_TCP_ONLY] = "names_tcp_only",
     [CAUSE_DISK_STALLED] = "names_disk_stalled",
+    [CAUSE_QUARANTINED] = "names_quarantined",
 };
 
 /* What each format adds, for an operator who holds it back. */
@@ -221,11 +223,13 @@ static void add_causes(const struct status_sources *sources, const struct member
     char unanswered[NAMES_LEN] = "";
     char wall_clocks[NAMES_LEN] = "";
     unsigned incomplete = 0;
+    bool stands_still = (health.conditions & FRAME_CONDITION_STANDSTILL) != 0;
     for (unsigned i = 0; i < list->count; i++) {
         const struct members_row *row = &list->rows[i];
         enum cause cause = row->configured ? cause_of(list, row, &health) : CAUSE_NONE;
         append_name(names[cause], row);
         incomplete += cause == CAUSE_LOG_INCOMPLETE ? 1 : 0;
+        stands_still |= health_peer_has(health.peers, row->id, FRAME_CONDITION_STANDSTILL);
         if (is_self_one_way(row, &health)) {
             append_name(unanswered, row);
         }
@@ -239,6 +243,9 @@ static void add_causes(const struct status_sources *sources, const struct member
     add_names("names_cannot_connect", unanswered, out);
     add_names("names_wall_clocks", wall_clocks, out);
     fields_add_u64(out, "voters_incomplete", incomplete);
+    if (stands_still) {
+        fields_add_bool(out, "standstill", true);
+    }
     add_addresses_down(list, &health, out);
 }
 
@@ -364,6 +371,7 @@ static enum cause cause_of(const struct member_list *list, const struct members_
                                                         : 0;
     bool no_packets = row->reach == MEMBERS_REACH_TCP_ONLY && !is_self_one_way(row, health);
     return votes && (conditions & FRAME_CONDITION_LOG_INCOMPLETE) != 0 ? CAUSE_LOG_INCOMPLETE
+           : health_peer_is_quarantined(health->peers, row->id)        ? CAUSE_QUARANTINED
            : (conditions & FRAME_CONDITION_DISK_STALLED) != 0          ? CAUSE_DISK_STALLED
            : (conditions & FRAME_CONDITION_DISK_FULL) != 0             ? CAUSE_DISK_FULL
            : (conditions & FRAME_CONDITION_DISK_SLOW) != 0             ? CAUSE_DISK_SLOW

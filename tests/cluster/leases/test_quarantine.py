@@ -7,55 +7,16 @@ import pytest
 from api import ApiError
 from harness import Cluster, check, wait_until
 from log_file import change_entries
+from node_reports import wait_for_problems
+from rolling_restarts import await_voters, fleet
+from wrong_tables import (STEP, TTL_MS, append, expect_counted_as_down, is_out, name_of,
+                          quarantine, start_and_tamper, voters)
 
-STEP = 256  # entries between two comparisons
-TTL_MS = 600_000
 SNAPSHOTS = ["--snapshot-entries", "400"]  # each node takes one after 200 to 400 entries
 
 
 def mark(node, name):
     return os.path.join(node.data, "raft", name)
-
-
-def is_out(node):
-    status = node.status()
-    return bool(status) and status.get("digest_equal") is False
-
-
-def voters(cluster):
-    return [node for node in cluster.up() if node.status()["role"] == "voter"]
-
-
-def start_and_tamper(cluster, traps=None):
-    """Alice takes a key. Returns a follower, in whose log that entry then names another key."""
-    with cluster.leader().api() as api:
-        api.take("box-tampered", owner="alice", ttl_ms=TTL_MS)
-        wait_until(lambda: sum(member.get("lag_entries") == 0 for member in api.members())
-                   >= len(cluster.up()), "all have written it")
-    wrong = next(node for node in voters(cluster) if node is not cluster.leader())
-    wrong.kill()  # a stop would move its vote
-    changed = change_entries(os.path.join(wrong.data, "raft"), b"box-tampered", b"box-tempered")
-    check(changed == 1, f"{changed} entries were changed, not 1")
-    wrong.start(traps=traps)
-    cluster.wait_ready([wrong])
-    return wrong
-
-
-def append(node, count, until=lambda: False):
-    """Appends that many entries, unless the condition holds first."""
-    with node.api() as api:
-        for _ in range(count):
-            if until():
-                return
-            try:
-                api.take("filler", owner="filler", ttl_ms=TTL_MS)
-            except ApiError:
-                time.sleep(0.05)
-
-
-def quarantine(cluster, wrong):
-    append(cluster.leader(), 2 * STEP, until=lambda: is_out(wrong))
-    wait_until(lambda: wrong.status()["state"] == "quarantined", "the wrong node is found")
 
 
 def owner_at(node):
@@ -102,8 +63,7 @@ def case_restart(is_healed):
         quarantine(cluster, wrong)
         found = wrong.status()["digest_compared_index"]
         if is_healed:
-            check(wrong.stop() == 0, "it stops in order")
-            change_entries(os.path.join(wrong.data, "raft"), b"box-tempered", b"box-tampered")
+            heal(wrong)
         else:
             append(cluster.leader(), 3 * STEP, until=lambda: has_snapshot_after(wrong, found))
             wait_until(lambda: has_snapshot_after(wrong, found), "a snapshot of the wrong state")
@@ -159,6 +119,71 @@ def case_lent_vote(is_lent):
         expect_served(leader, "the sound majority serves")
 
 
+@pytest.mark.timeout(180)
+def case_counts_as_down():
+    """Without a standby the voter keeps its vote. The findings end when it has healed."""
+    with Cluster(3) as cluster:
+        wrong = start_and_tamper(cluster)
+        others = [node for node in cluster.nodes if node is not wrong]
+        quarantine(cluster, wrong)
+        expect_counted_as_down(cluster, wrong, others)
+        heal(wrong)
+        restart(wrong)
+        append(cluster.leader(), 2 * STEP, until=lambda: not is_out(wrong))
+        for node in cluster.nodes:
+            wait_for_problems(cluster, node)
+
+
+@pytest.mark.timeout(180)
+def case_standby_gets_the_vote():
+    with fleet(3, 1) as (cluster, _, _):
+        wrong = start_and_tamper(cluster)
+        quarantine(cluster, wrong)
+        await_voters(cluster, [node for node in cluster.nodes if node is not wrong])
+        wait_for_problems(cluster, cluster.leader(), ("quarantined", name_of(wrong)))
+        check(not cluster.leader().status()["degraded"], "the cluster is still degraded")
+        check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
+
+
+def heal(node):
+    check(node.stop() == 0, f"node {node.number} stops in order")
+    change_entries(os.path.join(node.data, "raft"), b"box-tempered", b"box-tampered")
+
+
+def expect_served_soon(node, what):
+    """Soon is well before the comparison that follows a quiet minute."""
+    wait_until(node.is_ready, what, 20, pause_s=0.1)
+    expect_served(node, what)
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("name", ["disputed", "quarantined"])
+def case_restarted_voter_hands_over(name):
+    """Two of five voters are down, and the wrong one restarts and campaigns first. Its mark depends
+    on whether those two have helped to find it."""
+    with Cluster(5) as cluster:
+        check(cluster.cli(cluster.leader(), "cluster", "set", "voters", "5")[0] == 0, "set voters")
+        await_voters(cluster, cluster.nodes)
+        wrong = start_and_tamper(cluster)
+        leader = cluster.leader()
+        sound, *absent = [node for node in cluster.followers() if node is not wrong]
+        if name == "disputed":
+            for node in absent:
+                node.kill()
+        quarantine(cluster, wrong)
+        wait_until(lambda: os.path.exists(mark(wrong, name)), "the mark")
+        for node in cluster.up():
+            node.kill()
+        for node in (leader, sound):
+            node.options += ["--election", "4s"]
+        for node in (wrong, leader, sound):
+            node.start()
+        if name == "disputed":
+            wait_until(lambda: (wrong.status() or {}).get("state") == "leader", "it is elected")
+        expect_served_soon(sound, "a sound voter takes over")
+        check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
+
+
 def wait_for_split(cluster, nodes):
     append(cluster.leader(), 2 * STEP, until=lambda: any(is_out(node) for node in nodes))
     wait_until(lambda: all(is_out(node) for node in nodes), "neither voter serves")
@@ -178,6 +203,26 @@ def case_restart_in_a_split():
         absent.start()
         expect_served(sound, "the third voter breaks the tie")
         check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("is_healed", [True, False])
+def case_both_sides_restart(is_healed):
+    with Cluster(3) as cluster:
+        wrong = start_and_tamper(cluster)
+        sound = cluster.leader()
+        next(node for node in cluster.nodes if node not in (sound, wrong)).kill()
+        wait_for_split(cluster, [sound, wrong])
+        check(sound.stop() == 0, "the sound voter stops in order")
+        if is_healed:
+            heal(wrong)
+        restart(wrong)
+        restart(sound)
+        if is_healed:
+            expect_served_soon(sound, "the dispute ends")
+        else:
+            time.sleep(4)  # they compare after a quiet second, and decide after another
+            check({owner_at(node) for node in cluster.up()} == {"QUARANTINED"}, "a node serves")
 
 
 @pytest.mark.timeout(240)

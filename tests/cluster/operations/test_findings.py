@@ -234,6 +234,56 @@ def case_torn_survivor():
         recover_as_printed(cluster, tokens, by_token=False)
 
 
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("is_demoted", [True, False])
+def case_standstill_after_a_demotion(is_demoted):
+    """Only one node has the last grants, since one voter lags and the log of another is torn.
+    Older copies of their directories stand for that. In the control, the node still votes."""
+    with named_cluster() as cluster:
+        grant(cluster.leader(), "first", 3)
+        cluster.digests()
+        for node in cluster.nodes:
+            node.kill()
+        for node in cluster.nodes:
+            shutil.copytree(node.data, f"{node.data}.old")
+            node.start()
+        cluster.wait_ready()
+        torn, (lagging, ahead) = cluster.leader(), cluster.followers()
+        tokens = grant(torn, "second", 3)
+        cluster.digests()
+        if is_demoted:
+            check(cluster.cli(torn, "cluster", "set", "voters", "1")[0] == 0, "set voters")
+            wait_until(lambda: {ahead.status()["role"], lagging.status()["role"]} == {"standby"},
+                       "the followers are demoted")
+        for node in cluster.nodes:
+            node.kill()
+        for node in (torn, lagging):
+            shutil.rmtree(node.data)
+            os.rename(f"{node.data}.old", node.data)
+        path, offsets = open_segment(torn)
+        write_at(path, offsets[-1], b"\xa5" * 24)
+        for node in cluster.nodes:
+            node.start()
+        if is_demoted:
+            for node in cluster.nodes:
+                advice = wait_for_problems(cluster, node, ("no_writes", "no longer votes"))
+            inspect, recover = re.findall("`(.*?)`", advice["no_writes"])
+            for node in cluster.nodes:
+                check(node.stop() == 0, f"node {node.number} stops")
+            best = max(cluster.nodes, key=lambda node: position(cluster, node, inspect))
+            run_printed(cluster, best, recover)
+            cluster.restart(best)
+        else:
+            for node in cluster.nodes:
+                wait_for_problems(cluster, node)
+        expect_all(ahead, tokens)
+
+
+def position(cluster, node, inspect):
+    said = dict(line.split(": ", 1) for line in run_printed(cluster, node, inspect).splitlines())
+    return [int(said[name]) for name in ("generation", "term", "index")]
+
+
 def recover_as_printed(cluster, tokens, by_token):
     """Without `by_token` the nodes have --bootstrap-expect, and return on their usual line."""
     steps = cut_power_and_tear(cluster)["log_incomplete"]
@@ -242,12 +292,7 @@ def recover_as_printed(cluster, tokens, by_token):
     survivors = cluster.up()
     for node in survivors:
         check(node.stop() == 0, f"node {node.number} stops")
-
-    def position(node):
-        said = dict(line.split(": ", 1)
-                    for line in run_printed(cluster, node, inspect).splitlines())
-        return [int(said[name]) for name in ("generation", "term", "index")]
-    best = max(survivors, key=position)
+    best = max(survivors, key=lambda node: position(cluster, node, inspect))
     run_printed(cluster, best, recover)
     best.start()
     wait_until(best.status, "the recovered node answers")

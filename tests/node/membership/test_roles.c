@@ -4,7 +4,8 @@
  *     - gone for long   ~ gone a moment ago   ! behind for long   x may not vote   @N in zone N
  *     / isolated for long   L listed by --bootstrap-expect   T stopping
  *     ? well since a moment ago, and ill for long before
- *     D slow disk   U unfit   #N has its vote since index N   =N has lent it at index N
+ *     D slow disk   U unfit   Q quarantined
+ *     #N has its vote since index N   =N has lent it at index N
  *     < there, but not found by the leader, since a moment ago   << for long
  *
  * and the first one leads. What is expected is the next step: "4V" makes 4 a voter, "" nothing. */
@@ -51,8 +52,9 @@ static struct roles_member parse_member(const char **text)
             member.stopping = true;
         } else if (*end == 'D') {
             member.disk_slow = true;
-        } else if (*end == 'U') {
+        } else if (*end == 'U' || *end == 'Q') {
             member.unfit = true;
+            member.quarantined = *end == 'Q';
         } else if (*end == '#' || *end == '=') {
             uint64_t *index = *end == '#' ? &member.voter_since : &member.lent_at;
             *index = strtoull(end + 1, &end, 10);
@@ -239,6 +241,18 @@ UNIT(test_roles__an_unfit_member_gets_neither_vote_nor_log)
     expect(3, "1V 2V 3V- 4SU 5S", "5V");
     expect(3, "1V 2V 3V 4SU 5S 6oU 7o", "7S");
     expect(3, "1V#1 2V#2 4V#51 5S 9S#3=50U", "");
+}
+
+UNIT(test_roles__a_quarantined_voter_is_replaced)
+{
+    expect(3, "1V 2VQ 3V 4S", "4V");
+    expect(3, "1V 2VQ 3V 4V", "2S");
+    expect(3, "1VL 2VLQ 3VL 4S", "4V");
+    expect(3, "1VL 2SLQ 3VL 4V", "");
+    expect(3, "1V 2VQ 3V", "");
+    expect(3, "1V 2VQ 3V- 4V", "3S");
+    expect(3, "1V 2VU 3V 4S", "");
+    expect(3, "1VL 2VLQT 3VL 4S", "");
 }
 
 UNIT(test_roles__a_spare_gets_the_log_while_no_standby_is_reachable)
@@ -558,8 +572,8 @@ UNIT(test_roles__a_leader_that_may_not_vote_has_an_heir)
         const char *picture;
         uint64_t heir_id;
     } rows[] = {
-        {"1V 2V 3V", 0}, {"1Vx 2V 3V-", 2}, {"1Vx 2V~ 3V!", 0}, {"1Vx 2Vx 3V", 3},
-        {"1Vx 2S 3S", 0}, {"1Vx", 0},
+        {"1V 2V 3V", 0},   {"1Vx 2V 3V-", 2}, {"1Vx 2V~ 3V!", 0},
+        {"1Vx 2Vx 3V", 3}, {"1Vx 2S 3S", 0},  {"1Vx", 0},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct roles_member members[MEMBERS_MAX];
@@ -782,10 +796,9 @@ UNIT(test_roles__any_luck_ends_well)
 UNIT(test_roles__the_dead_are_replaced_by_whoever_is_left)
 {
     for (uint64_t seed = 1; seed <= 3000; seed++) {
-        struct walk walk = {
-            .view = {.self_id = 1,
-                     .replace_after_ns = REPLACE_AFTER_MS_DEFAULT * NS_PER_MS,
-                     .now_ns = NOW_NS}};
+        struct walk walk = {.view = {.self_id = 1,
+                                     .replace_after_ns = REPLACE_AFTER_MS_DEFAULT * NS_PER_MS,
+                                     .now_ns = NOW_NS}};
         rng_init(&walk.rng, seed);
         walk.view.members = walk.members;
         walk.view.voters_wanted = 3 + 2 * (unsigned)rng_below(&walk.rng, 2);
