@@ -471,7 +471,9 @@ static enum status search_nodes(struct search *search)
     } else if (st == STATUS_DENIED || st == STATUS_INCOMPATIBLE) {
         search_queue_note_refusal(&remote->queue, &search->turn, st);
     } else {
-        search_queue_note_failure(&remote->queue, &search->turn, dial_count(dial) - dialled);
+        /* A node without a leader still serves stale reads, so its search counts as one dial. */
+        unsigned count = st == STATUS_OK ? 1 : dial_count(dial) - dialled;
+        search_queue_note_failure(&remote->queue, &search->turn, count);
     }
     if (may_continue) {
         park_dial(remote, &dial);

@@ -235,3 +235,24 @@ UNIT_WITH(test_silent_node__a_call_settles_before_it_uses_up_the_wide_searches, 
     /* Three fit into that second, and the one that settles may be a fourth. */
     assert_true(bed.remote->wide_pause_ns <= 4 * NS_PER_S);
 }
+
+/* Returns how long the latest search of connect_for_call() puts off the next one. */
+static uint64_t search_pause_ns(void)
+{
+    const struct search_queue_lane *lane = &bed.remote->queue.lanes[SEARCH_LANE_RENEWAL];
+    return lane->paused_ns - lane->begun_ns;
+}
+
+/* Stale reads need no leader, and would spend their deadlines in a long pause. */
+UNIT_WITH(test_silent_node__a_search_that_settles_pauses_the_next_briefly, set_up, tear_down)
+{
+    bed.may_repeat = true;
+    assert_int_equal(search_leaderless("second", true), STATUS_OK);
+    assert_in_range(search_pause_ns(), 1, 5 * NS_PER_MS);
+}
+
+UNIT_WITH(test_silent_node__a_search_that_does_not_settle_pauses_for_each_dial, set_up, tear_down)
+{
+    assert_int_equal(search_leaderless("second", true), STATUS_NOT_CONNECTED);
+    assert_in_range(search_pause_ns(), 10 * NS_PER_MS, NS_PER_S);
+}
