@@ -13,8 +13,9 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-/* How many searches of a lane run at once: before a node has answered, afterwards, and at most. */
-#define RUNNING_FIRST 4u
+/* How many searches of a lane run at once: until the client has that many connections, afterwards,
+ * and at most. A crowd's handshakes slow each other, and a slow one makes its search dial again. */
+#define RUNNING_FIRST 16u
 #define RUNNING_MIN   8u
 #define RUNNING_MAX   64u
 
@@ -256,9 +257,8 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
     const struct search_queue_lane *renewals = &queue->lanes[SEARCH_LANE_RENEWAL];
     uint64_t distance = distance_of(queue->round_trip_ns);
     uint64_t ample_count = AMPLE_CONN_COUNT + max_u64(distance, distance_of(queue->write_ns));
-    uint64_t running_max = own->failed_dials > 0    ? 1
-                           : queue->conn_count == 0 ? RUNNING_FIRST
-                                                    : min_u64(RUNNING_MIN + distance, RUNNING_MAX);
+    uint64_t near_count = queue->conn_count < RUNNING_FIRST ? RUNNING_FIRST : RUNNING_MIN;
+    uint64_t running_max = own->failed_dials > 0 ? 1 : min_u64(near_count + distance, RUNNING_MAX);
     uint64_t due_ns = own->paused_ns;
     if (own->running >= running_max) {
         due_ns = max_u64(due_ns, own->begun_ns + HUNG_NS);

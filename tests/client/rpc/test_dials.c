@@ -149,6 +149,27 @@ static void await_lane(enum search_lane lane, unsigned count)
     }
 }
 
+/* A thread that waited for another's handshake would need the time of two. */
+static void expect_first_round(unsigned thread_count, unsigned search_count)
+{
+    start_threads(thread_count, false);
+    await_lane(SEARCH_LANE_CALL, thread_count);
+    remote_lock(bed.client->remote);
+    unsigned running = bed.client->remote->queue.lanes[SEARCH_LANE_CALL].running;
+    remote_unlock();
+    assert_in_range(running, search_count, search_count + elapsed_ms() / 500); /* as they hang */
+}
+
+UNIT_WITH(test_dials__ten_threads_of_a_new_client_dial_at_once, set_up, tear_down)
+{
+    expect_first_round(10, 10);
+}
+
+UNIT_WITH(test_dials__a_crowd_of_a_new_client_takes_turns, set_up, tear_down)
+{
+    expect_first_round(CROWD, 16);
+}
+
 UNIT_WITH(test_dials__are_few_while_connections_are_closed, set_up, tear_down)
 {
     start_threads(CROWD, false);

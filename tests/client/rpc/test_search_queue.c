@@ -9,6 +9,7 @@
 #include <pthread.h>
 
 #define CROWD    500u
+#define AT_ONCE  16u /* the searches of a lane while the client has few connections */
 #define START_NS (100 * NS_PER_S)
 #define NEAR_NS  (NS_PER_MS / 10)
 
@@ -80,14 +81,14 @@ static unsigned refuse_for_a_second(unsigned address_count)
 UNIT_WITH(test_search_queue__the_oldest_calls_search_first, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_WAIT);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
     struct search_turn older;
     join(&older, SEARCH_LANE_WAIT, 0);
     search_queue_leave(&queue, &crowd[0], now_ns);
     assert_int_equal(older.state, SEARCH_TURN_SEARCHING);
-    assert_int_equal(crowd[4].state, SEARCH_TURN_WAITING);
+    assert_int_equal(crowd[AT_ONCE].state, SEARCH_TURN_WAITING);
     search_queue_leave(&queue, &crowd[1], now_ns);
-    assert_int_equal(crowd[4].state, SEARCH_TURN_SEARCHING);
+    assert_int_equal(crowd[AT_ONCE].state, SEARCH_TURN_SEARCHING);
 }
 
 UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
@@ -95,9 +96,9 @@ UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
     join_crowd(SEARCH_LANE_CALL);
     unsigned first = refuse_for_a_second(3);
     unsigned second = refuse_for_a_second(3);
-    assert_true(first <= 30 && second >= 9 && second <= 12);
+    assert_true(first <= 3 * (AT_ONCE + 1) && second >= 9 && second <= 12);
     find(NEAR_NS, 1);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
 }
 
 UNIT_WITH(test_search_queue__more_addresses_mean_longer_pauses, set_up, NULL)
@@ -114,16 +115,16 @@ UNIT_WITH(test_search_queue__a_failure_from_before_an_answer_pauses_nobody, set_
     find(NEAR_NS, 1);
     search_queue_note_failure(&queue, &crowd[0], 3);
     search_queue_leave(&queue, &crowd[0], now_ns);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
 }
 
 UNIT_WITH(test_search_queue__searches_that_hang_let_one_more_begin, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_CALL);
     pass_ms(499);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
     pass_ms(1);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 5);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE + 1);
 }
 
 UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up, NULL)
@@ -135,7 +136,7 @@ UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up
     for (unsigned i = 0; i < 64; i++) {
         search_queue_leave(&queue, &crowd[i], now_ns);
     }
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 4);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
 }
 
 UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, NULL)
@@ -143,7 +144,7 @@ UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, 
     join_crowd(SEARCH_LANE_CALL);
     find(NEAR_NS, 1);
     find(100 * NS_PER_MS, 7);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
+    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
     const struct search_find proxied = {
         .epoch = 2, .conn_count = 8, .login_ns = 100 * NS_PER_MS, .path_ns = NEAR_NS};
     search_queue_note_found(&queue, &proxied, now_ns);
@@ -177,14 +178,14 @@ UNIT_WITH(test_search_queue__an_idle_connection_goes_to_the_first_that_can_use_i
 {
     assert_false(search_queue_give(&queue, 7, 0, now_ns));
     join_crowd(SEARCH_LANE_WAIT);
-    crowd[4].takes_idle = false;
-    struct search_turn calls[5];
-    for (unsigned i = 0; i < 5; i++) {
+    crowd[AT_ONCE].takes_idle = false;
+    struct search_turn calls[AT_ONCE + 1];
+    for (unsigned i = 0; i <= AT_ONCE; i++) {
         join(&calls[i], SEARCH_LANE_CALL, now_ns);
     }
     assert_true(search_queue_give(&queue, 7, 0, now_ns) && search_queue_give(&queue, 8, 0, now_ns));
-    assert_true(calls[4].state == SEARCH_TURN_GIVEN && calls[4].conn == 7);
-    assert_true(crowd[5].state == SEARCH_TURN_GIVEN && crowd[5].conn == 8);
+    assert_true(calls[AT_ONCE].state == SEARCH_TURN_GIVEN && calls[AT_ONCE].conn == 7);
+    assert_true(crowd[AT_ONCE + 1].state == SEARCH_TURN_GIVEN && crowd[AT_ONCE + 1].conn == 8);
 }
 
 /* Ends the searches of a crowd with 32 connections, after `count` calls of 100 ms have ended. */
@@ -283,8 +284,8 @@ UNIT_WITH(test_search_queue__a_refusal_counts_for_those_who_came_before_it, set_
     struct search_turn later;
     join(&later, SEARCH_LANE_CALL, now_ns);
     search_queue_note_refusal(&queue, &crowd[0], STATUS_DENIED);
-    assert_int_equal(count_in(SEARCH_TURN_ANSWERED), CROWD - 4);
-    assert_int_equal(crowd[4].status, STATUS_DENIED);
+    assert_int_equal(count_in(SEARCH_TURN_ANSWERED), CROWD - AT_ONCE);
+    assert_int_equal(crowd[AT_ONCE].status, STATUS_DENIED);
     assert_int_equal(later.state, SEARCH_TURN_WAITING);
 }
 
@@ -313,16 +314,16 @@ UNIT_WITH(test_search_queue__each_sleeping_thread_is_woken_for_its_turn, set_up,
     for (unsigned i = 0; i < 100; i++) {
         join(&crowd[i], SEARCH_LANE_CALL, i);
     }
-    for (unsigned i = 4; i < 100; i++) {
+    for (unsigned i = AT_ONCE; i < 100; i++) {
         assert_int_equal(pthread_create(&threads[i], NULL, pass_turn_on, &crowd[i]), 0);
         while (!is_asleep(&crowd[i])) {
             (void)poll(NULL, 0, 1);
         }
     }
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < AT_ONCE; i++) {
         assert_non_null(pass_turn_on(&crowd[i]));
     }
-    for (unsigned i = 4; i < 100; i++) {
+    for (unsigned i = AT_ONCE; i < 100; i++) {
         void *result = NULL;
         assert_int_equal(pthread_join(threads[i], &result), 0);
         assert_non_null(result);
