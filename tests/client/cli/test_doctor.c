@@ -184,6 +184,20 @@ UNIT(test_doctor__advises_recovery_only_without_a_quorum)
     assert_non_null(strstr(output, "Recover from a lost quorum"));
 }
 
+/* A member that is out of reach may have got a vote since, and may lead. */
+UNIT(test_doctor__a_standstill_needs_every_member_in_reach)
+{
+    const struct proto_field reaches[] = {
+        NUMBER("members_down", 0), NUMBER("members_down", 1), NUMBER("members_udp_only", 1)};
+    for (size_t i = 0; i < sizeof reaches / sizeof reaches[0]; i++) {
+        const struct proto_field fields[] = {
+            FLAG("write", 0),    TEXT("diagnosis", "electing"), FLAG("standstill", 1),
+            NUMBER("voters", 2), NUMBER("voters_up", 2),        reaches[i]};
+        assert_int_equal(ask_with(fields, 6, ""), 1);
+        assert_int_equal(strstr(output, "Waiting does not help") != NULL, i == 0);
+    }
+}
+
 UNIT(test_doctor__a_warning_of_the_node_is_a_finding)
 {
     const struct proto_field fields[] = {TEXT("warning_hot", "At 90 \x1b degrees."),
