@@ -27,6 +27,7 @@ from tenure.sandbox.blocking import Pool, Sandbox
 from tenure.sandbox.config import Config
 from tenure.sandbox.deerflow import DeerFlowBackend
 from tenure.sandbox.docker import DockerBackend
+from tenure.sandbox.ends import EndReason
 from tenure.sandbox.errors import (
     BackendError,
     BusyError,
@@ -55,6 +56,7 @@ __all__ = [
     "Config",
     "DeerFlowBackend",
     "DockerBackend",
+    "EndReason",
     "Health",
     "HttpBackend",
     "IdentityError",

@@ -16,6 +16,7 @@ from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
 
 from tenure import TenureError, aio, now_ns
 from tenure.sandbox.backend import Instance
+from tenure.sandbox.ends import EndReason, Ends
 from tenure.sandbox.errors import BackendError, ClosedError
 from tenure.sandbox.shielding import shield
 from tenure.sandbox.spec import Spec
@@ -35,7 +36,7 @@ class Entry:
     Attributes:
         is_verified: it was found fit for use, and the lease has been ours ever since.
         has_open_take: a take of its lease got no grant, so a later ``held_before`` proves nothing.
-        is_garbage: it will not be used again, so it need not wait for the idle timeout.
+        garbage_reason: why it will not be used again, and so need not wait for the idle timeout.
         is_orphan: it was adopted, and has had no turn here since.
         is_claim_due: a turn ended here while the lease was not ours. Its owner may have left the
             sandbox to that turn.
@@ -47,7 +48,7 @@ class Entry:
     instance: Instance
     is_verified: bool = False
     has_open_take: bool = False
-    is_garbage: bool = False
+    garbage_reason: EndReason | None = None
     is_orphan: bool = False
     is_claim_due: bool = False
     spec_digest: str | None = None
@@ -59,7 +60,7 @@ class Entry:
     @property
     def rank(self) -> int:
         """Garbage is evicted first, then orphans, and then the others."""
-        return 0 if self.is_garbage else 1 if self.is_orphan else 2
+        return 0 if self.garbage_reason else 1 if self.is_orphan else 2
 
     def is_for(self, found: Instance | None) -> bool:
         return found is not None and found.incarnation == self.instance.incarnation
@@ -91,8 +92,9 @@ class Registry:
     cost of an acquire does not grow with the number of sandboxes.
     """
 
-    def __init__(self, keeper: aio.Keeper) -> None:
+    def __init__(self, keeper: aio.Keeper, ends: Ends) -> None:
         self.keeper = keeper
+        self.ends = ends
         self.entries: dict[str, Entry] = {}
         self.stopping: set[str] = set()
         self.abandoned: set[str] = set()
@@ -292,8 +294,8 @@ class AsyncSandbox:
         return self.instance.has_mounts
 
     def is_protected(self) -> bool:
-        """Is the turn running, and its own lease held? Answered without I/O."""
-        return self._closing is None and self.lease.holds()
+        """Does the turn still keep others from stopping the sandbox? Answered without I/O."""
+        return self._closing is None and self.lease.holds() and not self.lease.may_be_late
 
     def holds(self) -> bool:
         """Is the turn running, and the lease this gateway's? Answered without I/O."""

@@ -1,0 +1,99 @@
+"""Says why each sandbox has ended: one log record and one count for each end."""
+
+from __future__ import annotations
+
+import enum
+import logging
+from dataclasses import dataclass
+
+from tenure.sandbox.backend import Instance
+
+_log = logging.getLogger("tenure.sandbox")
+
+
+class EndReason(str, enum.Enum):
+    """Why a sandbox has ended. The pool logs DIED and VANISHED as warnings."""
+
+    IDLE = "idle"
+    CAPACITY = "capacity"
+    FLEET_CAPACITY = "fleet_capacity"
+    USER_CAPACITY = "user_capacity"
+    DESTROYED = "destroyed"
+    SHUTDOWN = "shutdown"
+    SINGLE_USE = "single_use"
+    SPEC_CHANGED = "spec_changed"
+    NOT_READY = "not_ready"
+    ACQUIRE_FAILED = "acquire_failed"
+    UNFINISHED_STOP = "unfinished_stop"
+    NO_IDENTITY = "no_identity"
+    DIED = "died"
+    VANISHED = "vanished"
+
+
+_MEANINGS = {
+    EndReason.IDLE: "it had no turn for idle_timeout_ms",
+    EndReason.CAPACITY: "this pool needed its place under capacity",
+    EndReason.FLEET_CAPACITY: "an acquire needed its place under fleet_capacity",
+    EndReason.USER_CAPACITY: "an acquire needed its place under user_capacity",
+    EndReason.DESTROYED: "the program called destroy",
+    EndReason.SHUTDOWN: "this pool shut down",
+    EndReason.SINGLE_USE: "it had no thread, and its only turn is over",
+    EndReason.SPEC_CHANGED: "an acquire asked for another specification",
+    EndReason.NOT_READY: "it was not ready within ready_timeout_ms",
+    EndReason.ACQUIRE_FAILED: "the acquire that created it failed or was given up",
+    EndReason.UNFINISHED_STOP: "an earlier stop of it was begun and not finished",
+    EndReason.NO_IDENTITY: "no pool has created it",
+    EndReason.DIED: "the backend reported it dead",
+    EndReason.VANISHED: "the backend no longer has it, and this pool did not stop it",
+}
+
+
+@dataclass(frozen=True)
+class End:
+    """``detail`` is what the backend knows of a death, such as the exit code."""
+
+    instance: Instance
+    reason: EndReason
+    detail: str = ""
+
+
+class Ends:
+    """The ends that one pool has seen. It does no I/O but logging.
+
+    ``counts`` always has every reason, so another thread may copy it. ``unconfirmed`` has, by id,
+    the ends whose stop was sent and has not succeeded: the backend may still carry it out.
+    """
+
+    def __init__(self) -> None:
+        self.counts = dict.fromkeys(EndReason, 0)
+        self.unconfirmed: dict[str, End] = {}
+
+    def expect(self, end: End) -> None:
+        """Call it before a stop is sent. A stop that is repeated keeps its first reason."""
+        if self._expected(end.instance) is None:
+            self.unconfirmed[end.instance.id] = end
+
+    def confirm(self, instance: Instance) -> bool:
+        """Call it when the incarnation is gone. False: this pool has sent no stop for it."""
+        if (end := self._expected(instance)) is not None:
+            del self.unconfirmed[instance.id]
+            self.report(end)
+        return end is not None
+
+    def note_gone(self, instance: Instance) -> None:
+        """For an incarnation that the backend no longer has, while its lease was this pool's."""
+        if not self.confirm(instance):
+            self.report(End(instance, EndReason.VANISHED))
+
+    def report(self, end: End) -> None:
+        reason, instance = end.reason, end.instance
+        self.counts[reason] += 1
+        _log.log(
+            logging.WARNING if reason in (EndReason.DIED, EndReason.VANISHED) else logging.INFO,
+            "sandbox %s ended (%s): %s", instance.id, reason.value, end.detail or _MEANINGS[reason],
+            extra={"end_reason": reason.value, "sandbox": instance},
+        )
+
+    def _expected(self, instance: Instance) -> End | None:
+        end = self.unconfirmed.get(instance.id)
+        return end if end and end.instance.incarnation == instance.incarnation else None
