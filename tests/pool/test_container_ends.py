@@ -1,0 +1,65 @@
+"""How containers end on a real engine: the cause of a death, and zombies at a `pids_limit`."""
+import logging.handlers
+import shutil
+import subprocess
+
+import pytest
+
+from engines import docker
+from harness import check, wait_until
+from tenure.sandbox import Spec
+from test_containers import Bed, perl, state_of
+
+PIDS_LIMIT = 32
+# Like a shell's `true &`: the parent leaves without waiting, so process 1 inherits the child.
+BACKGROUND_JOB = 'defined(fork) or die "cannot fork: $!"'
+
+
+@pytest.mark.engine
+@pytest.mark.parametrize("last_step, cause", [
+    ('print "goodbye\\n"; exit 42', "exit code 42; its last lines:\ngoodbye"),
+    ('push(@all, "x" x (1 << 20)) for 1 .. 256', "exit code 137 (out of memory)"),
+], ids=["exit", "memory"])
+def case_a_warm_container_dies_with_a_warning_that_has_the_cause(last_step, cause):
+    program = f'select(undef, undef, undef, 0.05) until -e "/dev/shm/go"; {last_step}'
+    log = logging.handlers.BufferingHandler(capacity=1000)
+    logging.getLogger("tenure.sandbox").addHandler(log)
+    with Bed() as bed:
+        pool = bed.pool(command=["/perl", "-e", program], port=None,
+                        run_args=["--network=none", "--memory=32m", "--memory-swap=32m"])
+        with pool.turn("alice", "chat") as turn:
+            container = turn.instance.incarnation
+        docker("exec", "--detach", container, "/perl", "-e", 'open(F, ">/dev/shm/go")')
+        wait_until(lambda: not docker("ps", "--quiet", bed.engine.filter), "it dies", 60, 0.2)
+        pool.reconcile()
+        pool.reap()
+        pool.shutdown()
+        check(not bed.engine.containers(), "the dead container is still there")
+    ends = [(record.levelname, record.getMessage()) for record in log.buffer
+            if hasattr(record, "end_reason")]
+    check(ends == [("WARNING", f"sandbox {turn.id} ended (died): {cause}")], f"the ends: {ends}")
+
+
+@pytest.mark.engine
+@pytest.mark.parametrize("has_init", [True, False])
+def case_only_with_an_init_do_commands_outlast_the_pids_limit(has_init):
+    """The host's `sleep` needs no library that perl lacks."""
+    sleep = f"--mount=type=bind,source={shutil.which('sleep')},target=/sleep,readonly"
+    with Bed() as bed:
+        pool = bed.pool(spec=lambda *_: Spec(options={"pids_limit": PIDS_LIMIT}), port=None,
+                        command=["/sleep", "infinity"],
+                        run_args=["--network=none", sleep, *["--init"] * has_init])
+        with pool.turn("alice", "chat") as turn:
+            done, failure = 0, ""
+            try:
+                while done < PIDS_LIMIT + 8:
+                    perl(turn, BACKGROUND_JOB)
+                    done += 1
+            except subprocess.CalledProcessError as error:
+                failure = (error.stdout + error.stderr).decode()
+            check(state_of(turn.instance.incarnation) == "running", "the container has ended")
+    if has_init:
+        check(not failure, f"command {done + 1} has failed: {failure}")
+    else:
+        check(failure and done >= PIDS_LIMIT // 2, f"{done} commands have worked: {failure}")
+    return f"{done} commands have worked. {failure}"
