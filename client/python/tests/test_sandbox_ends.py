@@ -1,0 +1,168 @@
+"""Each end of a sandbox is one log record and one count, with its reason."""
+
+import asyncio
+import logging
+import pathlib
+import re
+
+import pytest
+
+from nodes import ROOT
+from sandbox_bed import ID, PAIR, HookedBackend, both_faces, fails, until, warm
+from tenure.sandbox import (
+    AsyncPool, BackendError, EndReason, Health, MemoryBackend, NotReadyError, Pool, Spec,
+)
+
+OTHER = ("alice", "thread-2")
+
+
+class Backend(HookedBackend):
+    async def explain(self, instance):
+        return "exit code 42" if instance.id in self.instances else "no such container"
+
+
+# Each path ends one sandbox, and returns the pool that has seen it end and the instance.
+
+async def idle(bed):
+    pool = bed.pool(idle_timeout_ms=0)
+    return pool, (await warm(pool)).instance
+
+
+def evicted_by(limit):
+    async def path(bed):
+        pool = bed.pool(**{limit: 1})
+        first = await warm(pool)
+        await warm(pool, *OTHER)
+        return pool, first.instance
+    return path
+
+
+async def destroyed(bed):
+    pool = bed.pool()
+    turn = await pool.acquire(*PAIR)
+    assert await pool.destroy(*PAIR)
+    return pool, turn.instance
+
+
+async def shutdown(bed):
+    pool = bed.pool()
+    turn = await warm(pool)
+    await pool.shutdown()
+    return pool, turn.instance
+
+
+async def single_use(bed):
+    pool = bed.pool()
+    turn = await warm(pool, "alice")
+    await pool.reap()
+    return pool, turn.instance
+
+
+async def spec_changed(bed):
+    env = {"LEVEL": "1"}
+    pool = bed.pool(MemoryBackend(), spec=lambda *_: Spec(env=env))
+    first = await warm(pool)
+    env["LEVEL"] = "2"
+    await warm(pool)
+    return pool, first.instance
+
+
+async def not_ready(bed):
+    async def note(instance):
+        stopped.append(instance)
+
+    pool, stopped = bed.pool(ready_timeout_ms=10), []
+    bed.backend.new_health, bed.backend.before["stop"] = Health.STARTING, note
+    with pytest.raises(NotReadyError):
+        await pool.acquire(*PAIR)
+    return pool, *stopped
+
+
+async def acquire_failed(bed):
+    async def fail(sandbox_id):
+        created.append(bed.backend.instances[sandbox_id])
+        raise OSError("cannot attach the network")
+
+    pool, created = bed.pool(), []
+    bed.backend.before["created"] = fail
+    with pytest.raises(BackendError):
+        await pool.acquire(*PAIR)
+    return pool, *created
+
+
+async def unfinished_stop(bed):
+    earlier, pool = bed.pool(), bed.pool()
+    first = await warm(earlier)
+    bed.backend.before["stop"] = fails(OSError("device or resource busy"))
+    with pytest.raises(BackendError):
+        await earlier.destroy(*PAIR)
+    await earlier.shutdown(stop=False)
+    bed.backend.before.clear()
+    await warm(pool)
+    return pool, first.instance
+
+
+async def no_identity(bed):
+    pool, planted = bed.pool(), await bed.backend.plant(identity=None)
+    await warm(pool)
+    return pool, planted
+
+
+async def died(bed):
+    pool = bed.pool()
+    await warm(pool)
+    dead = bed.backend.change(health=Health.DEAD)
+    await pool.reconcile()
+    await pool.reap()
+    return pool, dead
+
+
+async def vanished(bed):
+    pool = bed.pool()
+    turn = await warm(pool)
+    del bed.backend.instances[ID]
+    await pool.reconcile()
+    return pool, turn.instance
+
+
+PATHS = {
+    **{path.__name__: path for path in (
+        idle, destroyed, shutdown, single_use, spec_changed, not_ready, acquire_failed,
+        unfinished_stop, no_identity, died, vanished)},
+    **{limit: evicted_by(limit) for limit in ("capacity", "fleet_capacity", "user_capacity")},
+}
+
+
+@pytest.mark.parametrize("face", [AsyncPool, Pool])
+@pytest.mark.parametrize("reason", [reason.value for reason in EndReason])
+def test_an_end_is_reported_once(reason, face, caplog):
+    async def play(bed):
+        bed.backend = Backend()
+        pool, instance = await PATHS[reason](bed)
+        await until(lambda: any(pool.end_counts.values()))
+        if reason != "shutdown":  # further passes report nothing again
+            await pool.reconcile()
+            await pool.reap()
+            await pool.shutdown(stop=False)
+        assert pool.end_counts == {one: int(one.value == reason) for one in EndReason}
+        ended.append(instance)
+
+    ended = []
+    caplog.set_level(logging.INFO, "tenure.sandbox")
+    both_faces(play)(face, asyncio.new_event_loop)
+    (instance,) = ended
+    (end,) = [record for record in caplog.records if hasattr(record, "end_reason")]
+    assert (end.name, end.end_reason, end.sandbox) == ("tenure.sandbox", reason, instance)
+    assert end.levelname == ("WARNING" if reason in ("died", "vanished") else "INFO")
+    head, _, detail = end.getMessage().partition(": ")
+    assert head == f"sandbox {instance.id} ended ({reason})" and detail
+    assert (detail == "exit code 42") == (reason == "died")
+    released = ("tenure.sandbox", logging.INFO, f"stopped sandbox {instance.id}")
+    assert caplog.record_tuples.count(released) == (reason != "vanished")
+
+
+def test_the_manual_names_exactly_the_reasons():
+    manual = pathlib.Path(ROOT, "docs", "sandbox-pool.md").read_text(encoding="utf-8")
+    table = manual.partition("\n| Reason | ")[2].partition("\n\n")[0]
+    cells = [row.split("|")[1] for row in table.splitlines()[2:]]
+    assert sorted(re.findall("`(.*?)`", "".join(cells))) == sorted(one.value for one in EndReason)
