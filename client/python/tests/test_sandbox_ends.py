@@ -1,6 +1,7 @@
 """Each end of a sandbox is one log record and one count, with its reason."""
 
 import asyncio
+import json
 import logging
 import pathlib
 import re
@@ -8,9 +9,10 @@ import re
 import pytest
 
 from nodes import ROOT
-from sandbox_bed import ID, PAIR, HookedBackend, both_faces, fails, until, warm
+from sandbox_bed import ID, PAIR, HookedBackend, async_face, both_faces, fails, until, warm
 from tenure.sandbox import (
-    AsyncPool, BackendError, EndReason, Health, MemoryBackend, NotReadyError, Pool, Spec,
+    AsyncPool, BackendError, DockerBackend, EndReason, Health, Instance, MemoryBackend,
+    NotReadyError, Pool, Spec,
 )
 
 OTHER = ("alice", "thread-2")
@@ -152,7 +154,7 @@ def test_an_end_is_reported_once(reason, face, caplog):
     both_faces(play)(face, asyncio.new_event_loop)
     (instance,) = ended
     (end,) = [record for record in caplog.records if hasattr(record, "end_reason")]
-    assert (end.name, end.end_reason, end.sandbox) == ("tenure.sandbox", reason, instance)
+    assert (end.name, end.end_reason, end.sandbox_id) == ("tenure.sandbox", reason, instance.id)
     assert end.levelname == ("WARNING" if reason in ("died", "vanished") else "INFO")
     head, _, detail = end.getMessage().partition(": ")
     assert head == f"sandbox {instance.id} ended ({reason})" and detail
@@ -166,3 +168,62 @@ def test_the_manual_names_exactly_the_reasons():
     table = manual.partition("\n| Reason | ")[2].partition("\n\n")[0]
     cells = [row.split("|")[1] for row in table.splitlines()[2:]]
     assert sorted(re.findall("`(.*?)`", "".join(cells))) == sorted(one.value for one in EndReason)
+
+
+def reasons(pool):
+    return {reason.value: count for reason, count in pool.end_counts.items() if count}
+
+
+@async_face
+async def test_a_sandbox_that_another_pool_destroys_has_not_vanished(bed):
+    async def destroy(*_):
+        del bed.backend.before["find"]
+        bed.peer.take(ID, ttl_ms=60_000)  # blocks the loop, so the keeper hears of it only later
+        del bed.backend.instances[ID]
+
+    pool = bed.pool()
+    await warm(pool)
+    listed = bed.backend.list
+    bed.backend.list = lambda: asyncio.sleep(0, [])
+    bed.backend.before["find"] = destroy
+    await pool.reconcile()
+    bed.backend.list = listed
+    assert not bed.backend.instances and not reasons(pool)
+
+
+@async_face
+async def test_a_death_in_a_single_use_is_not_hidden_by_its_stop(bed):
+    pool = bed.pool()
+    turn = await pool.acquire("alice")
+    bed.backend.change(turn.id, health=Health.DEAD)
+    await turn.release()
+    await pool.reap()
+    assert reasons(pool) == {"died": 1}
+
+
+def test_a_sandbox_cannot_forge_a_line_of_the_log(caplog):
+    class Talker(HookedBackend):
+        async def explain(self, instance):
+            return "exit code 2; its last lines:\n\x1b[31mröt\r"
+
+    async def play(bed):
+        bed.backend = Talker()
+        await died(bed)
+
+    async_face(play)(AsyncPool, asyncio.new_event_loop)
+    (end,) = [record for record in caplog.records if hasattr(record, "end_reason")]
+    assert end.getMessage().endswith(r"exit code 2; its last lines:\n\x1b[31mröt\r")
+    json.dumps(vars(end))
+
+
+@pytest.mark.parametrize("code, logs_s, said", [
+    (137, 0, "exit code 137 (out of memory)"),
+    (0, 0, "exit code 0 (a process in it had run out of memory)"),
+    (137, 60, "exit code 137 (out of memory)"),
+])
+def test_docker_explains_a_death_without_its_log(code, logs_s, said):
+    state = {"Status": "exited", "Running": False, "OOMKilled": True, "Error": "", "ExitCode": code}
+    script = f"[ $0 = inspect ] || exec sleep {logs_s}; echo '{json.dumps(state)}'"
+    backend = DockerBackend("image", docker=["sh", "-c", script])
+    explaining = backend.explain(Instance(backend.scope, ID, "container", None))
+    assert asyncio.run(asyncio.wait_for(explaining, 30)) == said

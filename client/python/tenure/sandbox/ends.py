@@ -88,10 +88,12 @@ class Ends:
     def report(self, end: End) -> None:
         reason, instance = end.reason, end.instance
         self.counts[reason] += 1
+        # The detail can have the sandbox's own output, which must not forge a line of the log.
+        detail = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in end.detail)
         _log.log(
             logging.WARNING if reason in (EndReason.DIED, EndReason.VANISHED) else logging.INFO,
-            "sandbox %s ended (%s): %s", instance.id, reason.value, end.detail or _MEANINGS[reason],
-            extra={"end_reason": reason.value, "sandbox": instance},
+            "sandbox %s ended (%s): %s", instance.id, reason.value, detail or _MEANINGS[reason],
+            extra={"end_reason": reason.value, "sandbox_id": instance.id},
         )
 
     def _expected(self, instance: Instance) -> End | None:
