@@ -80,11 +80,6 @@ class Ends:
             self.report(end)
         return end is not None
 
-    def note_gone(self, instance: Instance) -> None:
-        """For an incarnation that the backend no longer has, while its lease was this pool's."""
-        if not self.confirm(instance):
-            self.report(End(instance, EndReason.VANISHED))
-
     def report(self, end: End) -> None:
         reason, instance = end.reason, end.instance
         self.counts[reason] += 1

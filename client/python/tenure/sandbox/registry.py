@@ -16,7 +16,7 @@ from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
 
 from tenure import TenureError, aio, now_ns
 from tenure.sandbox.backend import Instance
-from tenure.sandbox.ends import EndReason, Ends
+from tenure.sandbox.ends import End, EndReason, Ends
 from tenure.sandbox.errors import BackendError, ClosedError
 from tenure.sandbox.shielding import shield
 from tenure.sandbox.spec import Spec
@@ -36,6 +36,8 @@ class Entry:
     Attributes:
         is_verified: it was found fit for use, and the lease has been ours ever since.
         has_open_take: a take of its lease got no grant, so a later ``held_before`` proves nothing.
+        may_be_stopped: its lease has had a break since the backend last showed it. So if it is
+            gone, another gateway may have stopped it.
         garbage_reason: why it will not be used again, and so need not wait for the idle timeout.
         is_orphan: it was adopted, and has had no turn here since.
         is_claim_due: a turn ended here while the lease was not ours. Its owner may have left the
@@ -48,6 +50,7 @@ class Entry:
     instance: Instance
     is_verified: bool = False
     has_open_take: bool = False
+    may_be_stopped: bool = False
     garbage_reason: EndReason | None = None
     is_orphan: bool = False
     is_claim_due: bool = False
@@ -184,7 +187,7 @@ class Registry:
 
     def update(self, entry: Entry, instance: Instance) -> None:
         """Stores what the backend has said of the entry's incarnation."""
-        entry.instance = instance
+        entry.instance, entry.may_be_stopped = instance, False
         if instance.url is not None and self.is_current(entry):
             entry.urls.add(instance.url)
             self._by_url.setdefault(instance.url, set()).add(entry)
@@ -212,6 +215,13 @@ class Registry:
             self.discard(entry.instance.id)
             self.expected.pop(entry.instance.id, None)
             self.abandoned.discard(entry.instance.id)
+
+    def note_gone(self, entry: Entry) -> None:
+        """Forgets an incarnation that the backend no longer has, and reports its end unless that
+        may be another gateway's to report."""
+        if not self.ends.confirm(entry.instance) and not entry.may_be_stopped:
+            self.ends.report(End(entry.instance, EndReason.VANISHED))
+        self.forget(entry)
 
     def abandon(self, entry: Entry) -> None:
         if self.is_current(entry):
