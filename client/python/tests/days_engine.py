@@ -1,199 +1,201 @@
-"""The backend of a simulated day, and the gateways that use it. They check each stop and turn."""
+"""What runs the sandboxes, and a pool's way to it. Each call waits as a step."""
 
 import asyncio
 import dataclasses
-import functools
-import math
 
-from virtual_time import NS_PER_MS
+from days_node import short
+from days_world import NEVER, seconds_of
 
-from tenure import TenureError
-from tenure.sandbox import (AsyncPool, BusyError, CapacityError, ClosedError, Health,
-                            IdentityError, MemoryBackend)
+from tenure.sandbox import Capabilities, Health, Instance, fleet_mark
+from tenure.sandbox.backend import NO_INCARNATION
+from tenure.sandbox.budget import BUDGET
 
-SHARED_USER = "of both fleets"
+SCOPE = "memory:default"
 
 
-@dataclasses.dataclass
-class Record:
-    """What has happened to one incarnation."""
+@dataclasses.dataclass(eq=False)
+class Box:
+    """The truth about one incarnation. `end` is "died", "vanished" or "stopped"."""
 
+    instance: Instance
     fleet: object
-    ready_ms: float
-    used_ms: float = -math.inf
-    is_condemned: bool = False  # a gateway had a reason to stop it, and any other may finish that
-    turns: list = dataclasses.field(default_factory=list)
+    pair: tuple  # its user and thread
+    spec_digest: str
+    made_at: float
+    ready_at: float
+    asked_at: float = NEVER  # when the acquire that made it began
+    end: str = ""
+    ended_at: float = NEVER
+
+    def __str__(self):
+        return f"{short(self.instance.id)} ({self.instance.url})"
+
+
+@dataclasses.dataclass(eq=False)
+class Call:
+    """A create or a stop. `acquire` stands for the acquire that has sent it, if one has."""
+
+    gateway: object
+    sent_at: float
+    acquire: object
+
+    @property
+    def began_at(self):
+        return seconds_of(self.acquire.began_ns) if self.acquire else self.sent_at
 
 
 class Engine:
-    """The sandboxes of all fleets. `broken` has the promises that were not kept."""
+    """`running` has the boxes by id, dead ones too. `every` has all there ever were, by URL.
 
-    def __init__(self, world, rng):
-        self.world, self.rng, self.backend = world, rng, MemoryBackend()
-        self.records, self.fleets, self.broken = {}, [], []
-        self.shares_machine, self.creates = rng.random() < 0.5, 0
+    Without incarnations it is like DeerFlow's provisioner: it stores neither marks nor labels, and
+    a stop removes whatever has the id.
+    """
 
-    async def work(self, length_s):
+    def __init__(self, world, has_incarnations=True, shares_machine=False):
+        self.world, self.running, self.every = world, {}, {}
+        self.has_incarnations, self.shares_machine = has_incarnations, shares_machine
+        self.away_until, self.creates = NEVER, 0
+
+    def of(self, fleet):
+        return [box for box in self.running.values() if box.fleet is fleet]
+
+    def show(self, box):
+        if box is None:
+            return None
+        if box.end == "died":
+            return dataclasses.replace(box.instance, health=Health.DEAD)
+        if self.world.now < box.ready_at:
+            return dataclasses.replace(box.instance, health=Health.STARTING)
+        return box.instance
+
+    def add(self, key, identity, fleet, pair, spec_digest, mark, start_s):
+        url, now = f"box{len(self.every)}", self.world.now
+        instance = Instance(SCOPE, key, NO_INCARNATION, identity, url)
+        if self.has_incarnations:
+            instance = Instance(SCOPE, key, url, identity, url, spec_digest=spec_digest, fleet=mark)
+        box = Box(instance, fleet, pair, spec_digest, now, now + start_s)
+        self.running[key] = self.every[url] = box
+        self.world.note(f"    {box} is made for {pair}")
+        return box
+
+    def end(self, box, how):
+        if not box.end:
+            box.end, box.ended_at = how, self.world.now
+        if how != "died":
+            del self.running[box.instance.id]
+        self.world.note(f"    {box}: {how}")
+
+    def end_one(self, label, vanishes):
+        boxes = list(self.running.values())
+        for box in ([one for one in boxes if short(one.instance.id) in label] or boxes)[:1]:
+            self.end(box, "vanished" if vanishes else "died")
+
+    def go_away(self, seconds):
+        self.away_until = max(self.away_until, self.world.after(seconds, lambda: None))
+
+    def call(self, process, label, effect, reply):
+        """Passes the effect's result, or an error, to `reply`. A call that was sent takes effect
+        even if its caller is gone."""
+        def run(fault):
+            kind = fault and fault.kind
+            if self.away_until > self.world.now:
+                reply(ConnectionRefusedError())
+            elif kind == "refused":
+                reply(OSError("the engine refuses"))
+            elif kind in ("reset", "request lost"):
+                reply(ConnectionResetError())
+                if kind == "reset":
+                    self.world.after(fault.seconds, effect)
+            elif kind == "slow":
+                result = effect()
+                self.world.after(fault.seconds, lambda: reply(result))
+            else:
+                reply(effect())
+
+        self.world.add_step(process, "backend", label, run)
+
+    async def work(self, seconds):
         """On one machine, a create gets only its share of the time."""
         self.creates += 1
         try:
-            while length_s > 0:
+            while seconds > 0:
                 await asyncio.sleep(0.25)
-                length_s -= 0.25 / (self.creates if self.shares_machine else 1)
+                seconds -= 0.25 / (self.creates if self.shares_machine else 1)
         finally:
             self.creates -= 1
 
-    def of(self, fleet):
-        return [one for one in self.backend.instances.values()
-                if self.records[one.incarnation].fleet is fleet]
 
-    def with_health(self, instance):
-        if instance and self.world.ms < self.records[instance.incarnation].ready_ms:
-            return dataclasses.replace(instance, health=Health.STARTING)
-        return instance
+class Backend:
+    """Of one gateway. It shows each create and stop to the fleet's rules."""
 
-    def check(self, is_kept, promise):
-        if not is_kept:
-            self.broken.append(f"at {self.world.ms} ms: {promise}")
+    scope = SCOPE
 
-    async def block_loop(self):
-        """All gateways share the loop, so all of them stand still."""
-        for _ in range(self.rng.randrange(6)):
-            await asyncio.sleep(0)
-        self.world.now_ns += self.rng.choice([1000, 3000, 6000]) * NS_PER_MS
-        for fleet in self.fleets:
-            fleet.note_fault()
+    def __init__(self, gateway):
+        self.gateway, self.fleet, self.world = gateway, gateway.fleet, gateway.world
+        self.engine, self.shares_machine = self.fleet.engine, self.fleet.engine.shares_machine
+        self.creating = []  # ids
+        if not self.engine.has_incarnations:
+            self.negotiate = lambda: self._call("ASK", lambda: Capabilities(has_labels=False))
 
+    async def create(self, key, identity, *, user, thread, spec):
+        engine, fleet, call, mark = self.engine, self.fleet, self._begin(), fleet_mark()
 
-class Gateway:
-    """A pool, and its way to the engine."""
+        def effect():
+            if key not in engine.running:
+                start_s = self.world.rng.choice(fleet.starts_s)
+                box = engine.add(key, identity, fleet, (user, thread), spec.digest, mark, start_s)
+                box.asked_at = call.began_at
+                fleet.quotas.check_made(box, call)
+            return engine.show(engine.running[key])
 
-    scope = "memory:default"
+        fleet.quotas.check_create(key, call)
+        fleet.reasons.note_create(key, call)
+        self.creating.append(key)
+        try:
+            await engine.work(fleet.work_s)
+            return await self._call(f"CREATE {short(key)}", effect)
+        finally:
+            self.creating.remove(key)
 
-    def __init__(self, fleet, config):
-        self.fleet, self.engine, self.rng, self.world = fleet, fleet.engine, fleet.rng, fleet.world
-        self.config, self.is_killed = config, False
-        self.shares_machine = self.engine.shares_machine
-        self.pool = AsyncPool(self, config, socket_path=fleet.node.socket_path)
-        self.requests = set()
-        self.evictions_due = 0  # one for each acquire that has found this gateway full
-
-    async def start(self):
-        self.pool._start()
-        stopper = self.pool._stopper
-        stopper._write_record = functools.partial(self.begin_stop, stopper._write_record)
-        await self.pool._peers.wait_announced()
-
-    # --- the backend ---
-
-    async def reach(self):
-        await asyncio.sleep(self.rng.choice([0, 0, 0.01, 0.3]))
-        if self.is_killed:
-            raise asyncio.CancelledError
-
-    async def create(self, sandbox_id, identity):
-        engine, fleet = self.engine, self.fleet
-        await asyncio.sleep(self.rng.choice([0, fleet.create_s]))
-        await engine.work(fleet.work_s)
-        await self.reach()
-        created = await engine.backend.create(sandbox_id, identity)
-        ready_ms = self.world.ms + self.rng.choice([0, 0, 500])
-        engine.records.setdefault(created.incarnation, Record(fleet, ready_ms))
-        is_within = len(engine.of(fleet)) <= (self.config.fleet_capacity or math.inf)
-        engine.check(is_within or fleet.has_lost_slots, "fleet_capacity was exceeded")
-        return engine.with_health(created)
-
-    async def find(self, sandbox_id):
-        await self.reach()
-        return self.engine.with_health(await self.engine.backend.find(sandbox_id))
+    async def find(self, key):
+        engine = self.engine
+        return await self._call(f"FIND {short(key)}", lambda: engine.show(engine.running.get(key)))
 
     async def list(self):
-        listed = await self.engine.backend.list()
-        await asyncio.sleep(self.fleet.list_s)
-        await self.reach()
+        engine = self.engine
+        listed = await self._call("LIST", lambda: [*map(engine.show, engine.running.values())])
+        if self.fleet.list_s:
+            await asyncio.sleep(self.fleet.list_s)
         return listed
 
     async def stop(self, instance):
-        engine, record = self.engine, self.engine.records[instance.incarnation]
-        engine.check(record.fleet is self.fleet, "another fleet's sandbox was stopped")
-        engine.check(record.is_condemned, "a warm sandbox was stopped although there was room")
-        await self.reach()
-        engine.check(not any(turn.is_protected() for turn in record.turns),
-                     "a sandbox was stopped in use")
-        await engine.backend.stop(instance)
+        engine, fleet, call = self.engine, self.fleet, self._begin()
+        label, target = short(instance.id), engine.every[instance.url]
+        decided_at = self.gateway.port.served.get(f"list turn/{label}", call.sent_at)
 
-    async def begin_stop(self, write_record, instance, place):
-        record = self.engine.records[instance.incarnation]
-        record.is_condemned = record.is_condemned or self.may_stop(record)
-        return await write_record(instance, place)
+        def effect():
+            box = engine.running.get(instance.id)
+            if box and box.instance.incarnation == instance.incarnation:
+                fleet.turns.check_stop(box, call, decided_at)
+                engine.end(box, "stopped")
 
-    def may_stop(self, record):
-        """Restarts and kills are not among the reasons."""
-        fleet = self.fleet
-        is_idle = self.world.ms - record.used_ms >= (self.config.idle_timeout_ms or math.inf)
-        is_admitting = fleet.can_reach_limit() and self.pool._registry.queues
-        if fleet.was_crowded() or fleet.is_stopping or is_idle or is_admitting:
-            return True
-        self.evictions_due -= 1
-        return self.evictions_due >= 0
-
-    # --- the users ---
-
-    def request(self, user, thread):
-        self.requests.add(task := asyncio.create_task(self.serve(user, thread)))
-        task.add_done_callback(self.requests.discard)
-
-    async def serve(self, user, thread):
-        began_ms, was_full = self.world.ms, self.places_left() <= len(self.requests) - 1
-        self.evictions_due += was_full
+        fleet.reasons.check_stop(target, call)
         try:
-            turn = await self.pool.acquire(user, thread)
-        except TenureError as error:
-            is_excused = began_ms <= self.fleet.calm_ms or self.may_refuse(error, user, began_ms)
-            self.engine.check(is_excused, f"a turn failed: {error!r}")
-        else:
-            self.evictions_due += not was_full and self.places_left() < 0
-            await self.use(turn, began_ms)
+            await self._call(f"STOP {label}", effect)
+        except ConnectionRefusedError:
+            fleet.reasons.note_refusal(target, call)
+            raise
 
-    def places_left(self):
-        return (self.config.capacity or math.inf) - len(self.pool._registry.entries)
+    def _begin(self):
+        return Call(self.gateway, self.world.now, BUDGET.get(None))
 
-    def may_refuse(self, error, user, began_ms):
-        if isinstance(error, (BusyError, CapacityError)):
-            has_waited = self.world.ms - began_ms >= self.config.acquire_timeout_ms - 1
-            has_limit = self.config.capacity or self.fleet.can_reach_limit()
-            return has_waited and (has_limit or "being stopped" in str(error))
-        if isinstance(error, ClosedError):
-            return self not in self.fleet.gateways
-        return isinstance(error, IdentityError) and user == SHARED_USER
+    def _call(self, label, effect):
+        future = self.gateway.loop.create_future()
 
-    async def use(self, turn, began_ms):
-        engine, record = self.engine, self.engine.records[turn.instance.incarnation]
-        engine.check(record.fleet is self.fleet, "another fleet's sandbox was handed out")
-        engine.check(turn.instance in engine.backend.instances.values(),
-                     "a sandbox was handed out that is stopped or not ready")
-        record.turns.append(turn)
-        record.used_ms, record.is_condemned = max(record.used_ms, began_ms), False
-        self.fleet.served += 1
-        await asyncio.sleep(self.rng.choice([0.01, 0.5, 4]))
-        if self.rng.random() < self.fleet.blocking_share:
-            await asyncio.gather(turn.release(), engine.block_loop())
-        elif self.config.turn_timeout_ms is None or self.rng.random() < 0.9:  # else it forgets to
-            await turn.release()
+        def reply(result):
+            if not future.done():
+                is_error = isinstance(result, Exception)
+                (future.set_exception if is_error else future.set_result)(result)
 
-    # --- the end ---
-
-    async def leave(self, delay_s=0, stop="last"):
-        await asyncio.sleep(delay_s)
-        self.fleet.gateways.remove(self)
-        await self.pool.shutdown(stop=stop, timeout_ms=120_000)
-
-    async def kill(self):
-        self.fleet.gateways.remove(self)
-        self.is_killed = self.pool._acquirer.is_closed = True
-        for task in self.requests:
-            task.cancel()
-        await self.pool._registry.keeper.close()
-        await self.pool._client.close()
-        for task in (*self.pool._timers, *self.pool._registry.tasks):
-            task.cancel()
+        self.engine.call(self.gateway, label, effect, reply)
+        return future

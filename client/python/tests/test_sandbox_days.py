@@ -1,24 +1,30 @@
-"""Seeded days of a fleet with drawn settings, on some days beside another fleet on its backend.
+"""A part of the search in `days.py`. With `--rounds quick` it is a sample, and else it has all
+single faults and 400 seeds. Each run needs a process without pytest's threads and objects."""
 
-`TENURE_DAYS=500 pytest test_sandbox_days.py` plays more seeds. A seed fixes a day's settings. Its
-course still varies between runs, because a pool iterates over sets of tasks.
-"""
-
-import asyncio
 import dataclasses
 import os
-import random
+import pathlib
+import subprocess
+import sys
 
 import pytest
-from days_engine import Engine
-from days_fleet import CHOICES, Fleet
+from days import LONG_DAY_EVERY
+from days_fleet import CHOICES
+from days_scenes import ALWAYS, SCENES
 
 from tenure.sandbox import Config
 
-pytestmark = pytest.mark.pure
+pytestmark = [pytest.mark.pure, pytest.mark.timeout(900)]
 
-SEEDS = [pytest.param(seed, marks=[pytest.mark.slow] if seed else [])
-         for seed in range(int(os.environ.get("TENURE_DAYS", 20)))]
+HERE = pathlib.Path(__file__).parent
+
+
+def search(*arguments):
+    done = subprocess.run(
+        [sys.executable, HERE / "days.py", *map(str, arguments)], capture_output=True, text=True,
+        env={**os.environ, "PYTHONPATH": str(HERE.parent)}, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
 
 
 def test_the_days_draw_every_field_of_the_config():
@@ -26,15 +32,29 @@ def test_the_days_draw_every_field_of_the_config():
     assert drawn == {field.name for field in dataclasses.fields(Config)}
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-async def test_the_pools_keep_every_promise_through_a_day(world, seed, monkeypatch):
-    engine = Engine(world, random.Random(seed))
-    monkeypatch.setattr(random, "SystemRandom", lambda: engine.rng)
-    fleets = [Fleet("blue", engine, world.node, size=3)]
-    if seed % 3 == 0:
-        fleets.append(Fleet("green", engine, world.add_node(), size=1))
-    print(*(fleet.config for fleet in fleets), sep="\n")
-    await asyncio.gather(*(fleet.live() for fleet in fleets))
-    await (fleets[0].check_crowd() if seed % 2 else fleets[0].check_orphan_at_limit())
-    assert not engine.broken, "\n".join(engine.broken)
-    assert all(fleet.served for fleet in fleets)
+def test_each_scene_ends_its_sandboxes_for_the_expected_reasons():
+    count = len(SCENES) + len(ALWAYS)
+    assert f"{count} of {count} runs" in search("--scene", "all", "--stride", 10**6)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scene", SCENES)
+def test_a_scene_keeps_every_promise_under_single_faults(scene, pytestconfig):
+    search("--scene", scene, "--stride", 97 if pytestconfig.getoption("rounds") == "quick" else 1)
+
+
+@pytest.mark.slow
+@pytest.mark.rounds(5, quick=1, long=62)
+@pytest.mark.parametrize("half", [0, 1])
+def test_drawn_days_keep_every_promise(half, rounds):
+    count = rounds * LONG_DAY_EVERY
+    assert f"{count} of {count} runs" in search(half * count, count)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [2, 5, LONG_DAY_EVERY - 1])
+def test_a_seed_repeats_its_history(seed):
+    """It is played alone, and after another seed."""
+    alone, both = search(seed, 1, "--history"), search(seed - 1, 2, "--history")
+    earlier, later = both.split(f"seed {seed}\n")
+    assert alone.splitlines()[1:-1] == later.splitlines()[:-1] != earlier.splitlines()[1:]
