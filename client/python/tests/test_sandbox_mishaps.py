@@ -1,0 +1,96 @@
+"""What an outage, a lapse or another gateway's stop costs a pool, in virtual time."""
+
+import asyncio
+
+import pytest
+
+from fleet_bed import RECONCILE_MS, Fleet
+from sandbox_bed import ID, PAIR, warm
+from tenure.sandbox import EndReason, MemoryBackend
+
+
+@pytest.fixture
+def fleet(world):
+    with Fleet(world) as made:
+        yield made
+
+
+async def fill(pool, count):
+    return [(await warm(pool, "bob", str(thread))).instance for thread in range(count)]
+
+
+def go_away_at_the_next_stop(fleet, is_carried_out=False):
+    """The backend refuses connections for a second."""
+    async def connect(*_):
+        if back_ms and fleet.world.ms < back_ms[0]:
+            raise ConnectionRefusedError
+
+    async def stop(instance):
+        await asyncio.sleep(0.01)
+        if not back_ms:
+            back_ms.append(fleet.world.ms + 1000)
+            if is_carried_out:
+                await MemoryBackend.stop(fleet.backend, instance)
+        await connect()
+
+    back_ms = []
+    fleet.backend.before.update(find=connect, create=connect, listed=connect, stop=stop)
+
+
+async def count_lost(fleet, instances):
+    recorded = {one.key.split("/")[1] async for one in fleet.peer.leases(prefix="stopping/")}
+    return sum(one.id in recorded or one.id not in fleet.backend.instances for one in instances)
+
+
+async def test_a_crowd_in_an_outage_costs_one_sandbox_each(world, fleet):
+    pool = await fleet.pool(capacity=20, reconcile_interval_ms=10_000)
+    instances = await fill(pool, 20)
+    go_away_at_the_next_stop(fleet)
+    await asyncio.gather(*(pool.acquire("alice", str(thread)) for thread in range(8)))
+    assert await count_lost(fleet, instances) == 8
+
+
+async def test_a_stop_whose_reply_is_lost_in_an_outage_costs_one_sandbox(world, fleet):
+    pool = await fleet.pool(capacity=3, reconcile_interval_ms=10_000)
+    instances = await fill(pool, 3)
+    go_away_at_the_next_stop(fleet, is_carried_out=True)
+    await pool.acquire(*PAIR)
+    assert await count_lost(fleet, instances) == 1
+    await pool.reconcile()
+    assert pool.end_counts[EndReason.CAPACITY] == 1
+
+
+async def test_a_slow_backend_with_an_undeletable_sandbox_is_no_outage(world, fleet):
+    pool = await fleet.pool(capacity=3)
+    fleet.stuck.add((await fill(pool, 3))[0].id)
+    fleet.backend.before["find"] = lambda _: asyncio.sleep(6)
+    await pool.acquire(*PAIR)
+    assert world.ms < 13_000
+
+
+@pytest.mark.parametrize("is_destroyed", [True, False])
+async def test_a_sandbox_that_another_gateway_destroys_has_not_vanished(world, fleet, is_destroyed):
+    pool, other = await fleet.pool(), await fleet.pool()
+    await pool.acquire(*PAIR)
+    if is_destroyed:
+        await other.destroy(*PAIR)
+    else:
+        del fleet.backend.instances[ID]
+    await world.at(5 * RECONCILE_MS)
+    assert pool.get(ID) is None
+    assert pool.end_counts[EndReason.VANISHED] == (not is_destroyed)
+
+
+@pytest.mark.parametrize("is_stopped", [True, False])
+async def test_a_turn_is_not_protected_after_a_stop_during_its_lapse(world, fleet, is_stopped):
+    pool, other = await fleet.pool(), await fleet.pool(capacity=1)
+    turn = await pool.acquire(*PAIR)
+    await warm(other)
+    async for lease in fleet.peer.leases(prefix="turn/"):
+        await pool._registry.keeper.release(lease.key)
+    if is_stopped:
+        await warm(other, "bob", "1")
+    fleet.backend.before["listed"] = lambda: asyncio.sleep(5)
+    await world.at(2 * RECONCILE_MS)
+    assert await fleet.turns() == 1
+    assert turn.is_protected() == (ID in fleet.backend.instances) == (not is_stopped)
