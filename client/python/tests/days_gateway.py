@@ -57,6 +57,7 @@ class Gateway(LoopProcess):
         self.pool = AsyncPool(self.backend, config, socket_path=self.port.path,
                               spec=lambda *_: spec_of(self.spec))
         self.started_at, self.leaving_at, self.stop = self.world.now, None, False
+        self.reported = None
         self.starting = self.loop.create_task(self._start())
         fleet.every.append(self)
 
@@ -65,7 +66,13 @@ class Gateway(LoopProcess):
         stopper = self.pool._stopper
         stopper.stop = functools.partial(self._consider_stop, stopper.stop)
         stopper._write_record = functools.partial(self._condemn, stopper._write_record)
+        ends = self.pool._ends
+        ends.report = functools.partial(self._report, ends.report)
         await self.pool._peers.wait_announced()
+
+    def _report(self, report, end):
+        self.reported = end.instance  # its log record has only the id
+        report(end)
 
     async def _consider_stop(self, stop, entry, *arguments, **options):
         self.fleet.reasons.consider(self, self.box_of(entry.instance))

@@ -27,7 +27,8 @@ class Reports(logging.Handler):
         self.world.note(f"    {gateway.name} logs: {record.getMessage()}")
         self.world.check(not record.exc_info, f"{gateway.name} has crashed: {record.exc_info}")
         if hasattr(record, "end_reason"):
-            box = gateway.box_of(record.sandbox)
+            self.world.check(record.sandbox_id == gateway.reported.id, "another sandbox is named")
+            box = gateway.box_of(gateway.reported)
             gateway.fleet.reasons.check_report(gateway, box, record.end_reason, record.levelno)
 
 
