@@ -216,48 +216,56 @@ static void segment_drop(struct check *check, struct segment *segment, const cha
     segment->dropped = true;
 }
 
-/* Returns the term of a segment's first entry, or 0 if its first batch is unreadable or damaged. */
-static uint64_t first_term(struct check *check, const struct segment *segment)
+/* Stores the term of a segment's first entry in *out_term, or 0 if its first batch is damaged. */
+static enum status first_term(struct check *check, const struct segment *segment,
+                              uint64_t *out_term)
 {
     struct content content;
-    if (check_read_file(check, segment->name, &content) != STATUS_OK) {
-        return 0;
+    enum status status = check_read_file(check, segment->name, &content);
+    if (status != STATUS_OK) {
+        return status;
     }
     const char *why;
     bool intact =
         content.len > SEGMENT_HEADER_LEN && batch_len(&content, SEGMENT_HEADER_LEN, &why) > 0;
-    uint64_t term =
-        intact ? bytes_load_u64(content.base + SEGMENT_HEADER_LEN + BATCH_PREAMBLE_LEN) : 0;
+    *out_term = intact ? bytes_load_u64(content.base + SEGMENT_HEADER_LEN + BATCH_PREAMBLE_LEN) : 0;
     free(content.base);
-    return term;
+    return STATUS_OK;
 }
 
-/* Returns true if the shorter of two segments that begin at one index may be the real log. That is
+/* Drops the shorter of two segments that begin at one index, unless it may be the real log. That is
  * so if an earlier release has forgotten a truncation there ("lost cuts"): the two then begin with
  * different entries, and only the watermark can show which is the stale one. */
-static bool may_replace(struct check *check, const struct segment *shorter,
-                        const struct segment *longer)
+static enum status drop_if_copy(struct check *check, struct segment *shorter,
+                                const struct segment *longer)
 {
-    if (shorter->last < check->options->watermark) {
-        return false;
+    uint64_t term = 0;
+    uint64_t longer_term = 0;
+    enum status status =
+        shorter->last >= check->options->watermark ? first_term(check, shorter, &term) : STATUS_OK;
+    if (term != 0) {
+        status = first_term(check, longer, &longer_term);
     }
-    uint64_t term = first_term(check, shorter);
-    return term != 0 && term != first_term(check, longer);
+    if (status == STATUS_OK && term == longer_term) {
+        segment_drop(check, shorter, "left over from an interrupted log truncation");
+    }
+    return status;
 }
 
 /* Schedules the leftover of an interrupted truncation for removal. A truncation writes the shorter
  * segment a-c, and then removes a-b. While a-b exists, the truncation has not taken effect. Any
  * other overlap stays, and choose_closed() refuses it. */
-static void drop_truncated_copies(struct check *check)
+static enum status drop_truncated_copies(struct check *check)
 {
-    for (size_t idx = 0; idx + 1 < check->segment_count; idx++) {
+    enum status status = STATUS_OK;
+    for (size_t idx = 0; idx + 1 < check->segment_count && status == STATUS_OK; idx++) {
         struct segment *shorter = &check->segments[idx];
         const struct segment *longer = &check->segments[idx + 1];
-        if (!shorter->open && !longer->open && shorter->first == longer->first &&
-            !may_replace(check, shorter, longer)) {
-            segment_drop(check, shorter, "left over from an interrupted log truncation");
+        if (!shorter->open && !longer->open && shorter->first == longer->first) {
+            status = drop_if_copy(check, shorter, longer);
         }
     }
+    return status;
 }
 
 /* Selects the closed segments that libraft will use: one run without a gap that reaches back to the
@@ -465,9 +473,11 @@ static enum status refuse_short_log(struct check *check)
 
 enum status check_read_log(struct check *check)
 {
-    drop_truncated_copies(check);
     uint64_t closed_end = 0;
-    enum status status = choose_closed(check, &closed_end);
+    enum status status = drop_truncated_copies(check);
+    if (status == STATUS_OK) {
+        status = choose_closed(check, &closed_end);
+    }
     if (status == STATUS_OK) {
         status = expect_closed(check, closed_end);
     }

@@ -221,3 +221,18 @@ UNIT_WITH(test_fsck__stale_segment_that_ends_below_the_watermark_is_removed, bed
     bed_expect_sound(bed, 1, 20);
     assert_false(raft_files_exist(&bed->files, "0000000000000011-0000000000000012"));
 }
+
+/* Either segment may be the real log, so neither may go while one can't be read. */
+UNIT_WITH(test_fsck__unreadable_segment_is_no_leftover, bed_set_up, bed_tear_down)
+{
+    struct check_bed *bed = *state;
+    raft_files_metadata(&bed->files, 5, 3);
+    bed_put_closed(bed, 1, 10, 2);
+    bed_put_closed(bed, 11, 20, 2);
+    char path[sizeof bed->files.dir + 64];
+    (void)snprintf(path, sizeof path, "%s/0000000000000011-0000000000000013", bed->files.dir);
+    assert_int_equal(symlink("missing", path), 0);
+    bed->options.watermark = 13;
+    bed_expect_refused(bed, STATUS_IO, "open 0000000000000011-0000000000000013");
+    assert_int_equal(unlink(path), 0);
+}
