@@ -6,7 +6,7 @@ import pytest
 
 from fleet_bed import RECONCILE_MS, Fleet
 from sandbox_bed import ID, PAIR, warm
-from tenure.sandbox import EndReason, MemoryBackend
+from tenure.sandbox import EndReason, MemoryBackend, Spec
 
 
 @pytest.fixture
@@ -94,3 +94,16 @@ async def test_a_turn_is_not_protected_after_a_stop_during_its_lapse(world, flee
     await world.at(2 * RECONCILE_MS)
     assert await fleet.turns() == 1
     assert turn.is_protected() == (ID in fleet.backend.instances) == (not is_stopped)
+
+
+async def test_a_create_that_loses_to_another_specification_replaces_the_winner(fleet):
+    class Contested(MemoryBackend):
+        async def create(self, sandbox_id, identity, *, spec, **_):
+            if rivals:
+                await super().create(sandbox_id, identity, spec=rivals.pop())
+            return await super().create(sandbox_id, identity, spec=spec)
+
+    rivals, fleet.backend = [Spec(env={"LEVEL": "1"})], Contested()
+    pool = await fleet.pool()
+    assert (await warm(pool)).instance.spec_digest == Spec().digest
+    assert pool.end_counts[EndReason.SPEC_CHANGED] == 1
