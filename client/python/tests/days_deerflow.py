@@ -104,6 +104,7 @@ class Provider(ThreadProcess):
         self.ledger = deployment.ledgers.RedisE2BCapacityStore(
             redis_url=url, hard_limit=deployment.script.limit)
         self.held_at, self.took_at, self._owners = {}, {}, {}
+        self.reserved = set()
         self.takes, self.takes_at = 0, NEVER  # how many run, and when one last did
         self.world.watchers.append(self.watch_table)
         self.spawn(self.reconcile_forever)
@@ -184,13 +185,20 @@ class Provider(ThreadProcess):
                         self.ask("claim", key)
 
     def tear_down(self, key, seconds=0):
+        """DeerFlow's provider reserves a key locally, so it has one teardown of it at a time."""
         markers, marker = self.deployment.markers, (self, self.world.now)
-        if self.ask("claim", key, for_destroy=True):
-            markers[key] = marker
-            wait(seconds)
-            if markers.get(key, marker)[0] is self:
-                markers.pop(key, None)
-            self.ask("release", key)
+        if key in self.reserved:
+            return
+        self.reserved.add(key)
+        try:
+            if self.ask("claim", key, for_destroy=True):
+                markers[key] = marker
+                wait(seconds)
+                if markers.get(key, marker)[0] is self:
+                    markers.pop(key, None)
+                self.ask("release", key)
+        finally:
+            self.reserved.discard(key)
 
     # --- the ledger ---
 
