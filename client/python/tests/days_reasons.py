@@ -83,6 +83,9 @@ class Reasons:
         is_death = reason in ("died", "vanished")
         check(level == (logging.WARNING if is_death else logging.INFO), f"{said} at a wrong level")
         check(self.engine.running.get(box.instance.id) is not box, f"{said}, but it still exists")
+        if reason == "vanished" and self.fleet.node.was_restored_since(box.ended_at):
+            self.reports[box].append((gateway, reason))  # a limit that the manual states
+            return
         if is_death:
             check(box.end != "stopped" or box in self._strays, f"{said}, but a pool stopped it")
             check(reason != "died" or box.end == "died", f"{said}, but it did not die")

@@ -103,6 +103,8 @@ class ScriptedFleet(Fleet):
             registry = gateway.pool._registry
             if registry.entries or registry.queues or registry.stopping:
                 left.append(f"an entry of {gateway.name}")
+            if any(end_ns > self.world.now_ns for end_ns in registry.expected.values()):
+                left.append(f"the place of a lost create of {gateway.name}")
         return left
 
     def check_full_stop(self):
