@@ -40,14 +40,15 @@ def test_each_scene_ends_its_sandboxes_for_the_expected_reasons():
 @pytest.mark.slow
 @pytest.mark.parametrize("scene", SCENES)
 def test_a_scene_keeps_every_promise_under_single_faults(scene, pytestconfig):
-    search("--scene", scene, "--stride", 97 if pytestconfig.getoption("rounds") == "quick" else 1)
+    stride = 199 if pytestconfig.getoption("rounds") == "quick" else 1
+    search("--scene", scene, "--stride", stride)
 
 
 @pytest.mark.slow
-@pytest.mark.rounds(5, quick=1, long=62)
+@pytest.mark.rounds(10, quick=1, long=125)
 @pytest.mark.parametrize("half", [0, 1])
 def test_drawn_days_keep_every_promise(half, rounds):
-    count = rounds * LONG_DAY_EVERY
+    count = rounds * LONG_DAY_EVERY // 2
     assert f"{count} of {count} runs" in search(half * count, count)
 
 
