@@ -1,7 +1,7 @@
 /* Each rule tests one field of the status. If the node does not report that field, because it is an
  * older release or a spare without a table, the rule finds nothing. The node's own warnings
- * (`warning_NAME` with `advice_NAME`) become findings unchanged. Findings about other members or
- * the quorum are in member_findings.c. */
+ * and notes (`warning_NAME` or `note_NAME`, with `advice_NAME`) become findings unchanged. Findings
+ * about other members or the quorum are in member_findings.c. */
 #include "client/findings/findings.h"
 
 #include <stdio.h>
@@ -16,6 +16,7 @@
  * cluster remembers an ended lease. */
 #define GRACE_MS_MAX   600000u
 #define WARNING_PREFIX "warning_"
+#define NOTE_PREFIX    "note_"
 #define FIELD_NAME_LEN 128u
 #define WHAT_LEN       1024u
 
@@ -156,22 +157,31 @@ static bool applies(const struct rule *rule, const struct tenure_reply *reply)
     return false;
 }
 
-/* Reports a status field named `warning_NAME` as a problem, with the advice in `advice_NAME`. Skips
- * other fields, and warnings that another finding already covers. */
+/* Reports a status field named `warning_NAME` as a problem, and one named `note_NAME` as a note,
+ * with the advice in `advice_NAME`. Skips other fields, and warnings that another finding covers.
+ */
 static void report_warning(struct findings_report *report, const struct tenure_field *field)
 {
-    if (field->text == NULL || strncmp(field->name, WARNING_PREFIX, strlen(WARNING_PREFIX)) != 0) {
+    const struct tenure_reply *status = report->status;
+    bool problem = strncmp(field->name, WARNING_PREFIX, strlen(WARNING_PREFIX)) == 0;
+    const char *prefix = problem ? WARNING_PREFIX : NOTE_PREFIX;
+    if (field->text == NULL || strncmp(field->name, prefix, strlen(prefix)) != 0) {
         return;
     }
-    const char *name = field->name + strlen(WARNING_PREFIX);
-    if (member_findings_replace_warning(report->status, name)) {
+    const char *name = field->name + strlen(prefix);
+    if (member_findings_replace_warning(status, name)) {
         return;
     }
     char advice_name[FIELD_NAME_LEN];
     (void)snprintf(advice_name, sizeof advice_name, "advice_%s", name);
-    const char *advice = findings_text(report->status, advice_name);
+    const char *advice = findings_text(status, advice_name);
+    if (strcmp(name, "bootstrap_waiting") == 0 && findings_text(status, "address")[0] == '\0' &&
+        findings_field(status, NOTE_PREFIX "name_unresolved") != NULL) {
+        advice = "This node has no address to advertise. Repair that first: see the note "
+                 "`name_unresolved`.";
+    }
     findings_add(report,
-                 &(struct finding){name, true, field->text,
+                 &(struct finding){name, problem, field->text,
                                    advice[0] != '\0' ? advice : "Read the node's log.", NULL});
 }
 

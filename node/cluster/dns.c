@@ -10,9 +10,9 @@
  * A voter or standby that misses another one also resolves the seeds: that member may have been
  * emptied and moved, and must be claimed before it bootstraps (formation/member_claims.h).
  *
- * This node talks to peers only once it has an address to advertise. If its own name does not
- * resolve, it uses its last address, so that a failed name server cannot keep a cluster from
- * restarting at unchanged addresses. */
+ * This node talks to peers only once it has an address to advertise. If its own name gives none
+ * that peers could reach, it uses its last address. So neither a failed name server nor a new line
+ * in /etc/hosts can keep a cluster from restarting at unchanged addresses. */
 #include "node/cluster/dns.h"
 
 #include <stdio.h>
@@ -46,8 +46,9 @@
 
 struct host_name {
     struct endpoint endpoint;
-    uint64_t said_ns; /* when this name was last logged as unresolved; 0: never */
-    bool is_self;     /* the name's last lookup gave this node's own address */
+    uint64_t said_ns;            /* when this name was last logged as unresolved; 0: never */
+    bool is_self;                /* the name's last lookup gave this node's own address */
+    char why[LOG_VALUE_LEN_MAX]; /* why the name's last lookup was of no use; else empty */
 };
 
 struct dns {
@@ -149,6 +150,19 @@ void dns_close(struct dns *dns)
 bool dns_has_own_name(const struct dns *dns)
 {
     return dns->items[OWN].endpoint.name[0] != '\0';
+}
+
+const char *dns_why_unresolved(const struct dns *dns, const char **out_name, bool *out_is_own)
+{
+    unsigned count = seeks_leader(dns) ? dns->count : OWN + 1;
+    for (unsigned idx = OWN; idx < count; idx++) {
+        if (dns->items[idx].why[0] != '\0') {
+            *out_name = dns->items[idx].endpoint.name;
+            *out_is_own = idx == OWN;
+            return dns->items[idx].why;
+        }
+    }
+    return NULL;
 }
 
 /* --- seeds */
@@ -280,6 +294,7 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
     if (dns->context->phase != NODE_PHASE_RUNNING || dns->context->failed) {
         return; /* a stopping node needs no addresses */
     }
+    name->why[0] = '\0';
     if (count == 0 && (dns->next == OWN || seeks_leader(dns))) {
         complain(dns, name, why);
     }
@@ -327,7 +342,8 @@ static void find_itself(struct dns *dns, const struct address *found, unsigned c
     }
     if (count > 0 && !dns->found_itself) {
         complain_unreachable(dns, &found[0]);
-    } else if (!known && !dns->found_itself) {
+    }
+    if (!known && !dns->found_itself) {
         (void)move(dns, address_book_peers(dns->book)->self_address);
     }
 }
@@ -357,12 +373,13 @@ static bool choose_own(const struct dns *dns, const struct address *found, unsig
 static void complain_unreachable(struct dns *dns, const struct address *first)
 {
     char text[ADDRESS_TEXT_LEN];
-    char why[ADDRESS_TEXT_LEN + CONFIG_ADDRESS_LEN_MAX + 128];
+    char why[ADDRESS_TEXT_LEN + CONFIG_ADDRESS_LEN_MAX + 192];
     address_format(first, text);
     (void)snprintf(why, sizeof why,
                    "no other node could reach this one there: the name stands for %s, and this "
-                   "node listens on %s; change the name or --listen",
-                   text, dns->context->config.listen);
+                   "node listens on %s; change the name or --listen%s",
+                   text, dns->context->config.listen,
+                   address_is_loopback(first) ? ", or the name's line in /etc/hosts" : "");
     complain(dns, &dns->items[OWN], why);
 }
 
@@ -388,6 +405,7 @@ static bool move(struct dns *dns, const char *address)
 
 static void complain(struct dns *dns, struct host_name *name, const char *why)
 {
+    (void)snprintf(name->why, sizeof name->why, "%.*s", (int)sizeof name->why - 1, why);
     uint64_t now_ns = loop_now_ns(dns->context->loop);
     if (name->said_ns == 0 || now_ns - name->said_ns >= SAID_NS) {
         name->said_ns = now_ns;

@@ -39,6 +39,10 @@ void dns_close(struct dns *dns);
 /* Returns true if this node advertises a host name rather than an IP address. */
 bool dns_has_own_name(const struct dns *dns);
 
+/* Returns why this node's own host name gives no usable address, or else why that of a seed gives
+ * none while no leader is known. Returns NULL if there is no such name. */
+const char *dns_why_unresolved(const struct dns *dns, const char **out_name, bool *out_is_own);
+
 /* Adds HOST:PORT as a seed (an address at which this node looks for its cluster), unless it is this
  * node's own. A host name is resolved first; an IP address is dialled directly. */
 void dns_add_seed(struct dns *dns, const char *text);

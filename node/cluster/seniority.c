@@ -43,7 +43,8 @@ struct seniority {
     struct atomic_file *file;
     struct voter_record record;
     bool is_saved;
-    uint64_t ready_ns; /* when this node first was ready; 0: not yet */
+    uint64_t ready_ns;   /* when this node first was ready; 0: not yet */
+    uint64_t rewrite_ns; /* when to repeat a failed write of the file; 0: none has failed */
 };
 
 struct seniority *seniority_create(struct context *context, struct discovery *discovery,
@@ -127,8 +128,9 @@ static bool read_record(struct context *context, const char *path, struct voter_
 
 static void on_written(void *ctx, int error)
 {
-    const struct seniority *seniority = ctx;
+    struct seniority *seniority = ctx;
     if (error != 0) {
+        seniority->rewrite_ns = loop_now_ns(seniority->context->loop) + CONTEXT_REWRITE_NS;
         LOG_EVENT(seniority->context->log, LOG_LEVEL_WARN, "seniority_file_unwritten",
                   log_text("why", strerror(error)));
     }
@@ -221,9 +223,12 @@ void seniority_turn(struct seniority *seniority)
     check_step(seniority->record, record);
     /* A node without a log needs no file. Once it has one, a missing file would make it senior. */
     bool needs_file = !seniority->is_saved && context->view.role >= ROLE_STANDBY;
-    if (!needs_file && voter_record_equal(record, seniority->record)) {
+    bool rewrites =
+        seniority->rewrite_ns != 0 && loop_now_ns(context->loop) >= seniority->rewrite_ns;
+    if (!needs_file && !rewrites && voter_record_equal(record, seniority->record)) {
         return;
     }
+    seniority->rewrite_ns = 0;
     seniority->record = record;
     seniority->is_saved = true;
     char text[FILE_LEN_MAX];

@@ -155,6 +155,10 @@ void log_flush(struct log *log)
 void log_write(struct log *log, enum log_level level, const char *event,
                const struct log_field *fields, unsigned count)
 {
+    if (level <= LOG_LEVEL_WARN && log->config.on_trouble != NULL) {
+        log->config.on_trouble(log->config.trouble_ctx,
+                               &(struct log_line){.level = level, event, fields, count});
+    }
     if (level <= log->config.level) {
         put(log, level, event, fields, count);
     }

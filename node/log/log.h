@@ -11,7 +11,8 @@
  * block is dropped and counted. A file is written by another thread (file_writer.h).
  *
  * Pure code does not log, but returns a status. Use `error` if an operator must act, `warn` if the
- * service is degraded, and `info` for changes of membership and roles. */
+ * service is degraded, and `info` for changes of membership and roles. Each event of the first two
+ * needs a row in tests/tidy/log_events.py, which says how `tenure doctor` tells of it. */
 #ifndef NODE_LOG_LOG_H_
 #define NODE_LOG_LOG_H_
 
@@ -108,6 +109,11 @@ struct log_config {
     /* Receives each line, with its newline. If NULL, lines go to stderr. */
     void (*sink)(void *ctx, enum log_level level, struct slice line);
     void *ctx;
+
+    /* Sees each warning and error, without its times, even if the level or the rate limit keeps it
+     * out of the log. May be NULL. */
+    void (*on_trouble)(void *trouble_ctx, const struct log_line *line);
+    void *trouble_ctx;
 };
 
 struct log *log_create(const struct log_config *config);

@@ -140,18 +140,31 @@ bool preflight_check_config(const struct config *config, struct log *log)
         LOG_EVENT(log, LOG_LEVEL_ERROR, "path_refused", log_text("why", why));
         return false;
     }
-    const char *const options[][2] = {{"listen", config->listen},
-                                      {"http", config->http},
-                                      {"redis", config->redis},
-                                      {"api", config->api}};
-    for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
-        struct address address;
-        if (address_parse(slice_text(options[i][1]), &address) == STATUS_OK &&
-            nonlocal_bind_is_needed(&address)) {
-            LOG_EVENT(log, LOG_LEVEL_WARN, "address_not_up", log_text(options[i][0], options[i][1]),
-                      log_text("why", "this host does not have that address; the node is "
-                                      "reachable there once it does"));
-        }
+    struct preflight_option missing[PREFLIGHT_ADDRESSES_MAX];
+    unsigned count = preflight_missing_addresses(config, missing);
+    for (unsigned i = 0; i < count; i++) {
+        LOG_EVENT(log, LOG_LEVEL_WARN, "address_not_up",
+                  log_text(missing[i].name, missing[i].value),
+                  log_text("why", "this host does not have that address; the node is "
+                                  "reachable there once it does"));
     }
     return true;
+}
+
+unsigned preflight_missing_addresses(const struct config *config,
+                                     struct preflight_option out_missing[PREFLIGHT_ADDRESSES_MAX])
+{
+    const struct preflight_option options[PREFLIGHT_ADDRESSES_MAX] = {{"listen", config->listen},
+                                                                      {"http", config->http},
+                                                                      {"redis", config->redis},
+                                                                      {"api", config->api}};
+    unsigned count = 0;
+    for (unsigned i = 0; i < PREFLIGHT_ADDRESSES_MAX; i++) {
+        struct address address;
+        if (address_parse(slice_text(options[i].value), &address) == STATUS_OK &&
+            nonlocal_bind_is_needed(&address)) {
+            out_missing[count++] = options[i];
+        }
+    }
+    return count;
 }

@@ -22,4 +22,16 @@ bool preflight_is_locked(const char *dir);
  * created. Logs a warning for each address to listen on that the host does not have yet. */
 bool preflight_check_config(const struct config *config, struct log *log);
 
+#define PREFLIGHT_ADDRESSES_MAX 4u
+
+struct preflight_option {
+    const char *name;
+    const char *value; /* borrowed from the configuration */
+};
+
+/* Lists the options that name an IP address to listen on which the host lacks now, and returns
+ * their number. */
+unsigned preflight_missing_addresses(const struct config *config,
+                                     struct preflight_option out_missing[PREFLIGHT_ADDRESSES_MAX]);
+
 #endif

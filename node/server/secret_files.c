@@ -3,6 +3,7 @@
 #include "node/server/secret_files.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -16,6 +17,7 @@
 
 #define INTERVAL_NS NS_PER_S
 #define FILES_MAX   3u
+#define WHY_LEN     400u
 
 /* Puts the secret in a file's contents to use. Returns NULL, or why it is invalid. */
 typedef const char *(*apply_cb)(struct secret_files *files, struct slice contents);
@@ -34,6 +36,7 @@ struct secret_files {
     struct resp *resp;
     struct secret_file each[FILES_MAX];
     unsigned count;
+    char why_retained[FILES_MAX][WHY_LEN]; /* for each file; empty while its secret is in use */
     struct loop_timer *timer;
     uv_work_t work;
     bool is_reading;
@@ -82,6 +85,16 @@ void secret_files_close(struct secret_files *files, void (*cb)(void *ctx), void 
     if (!files->is_reading) {
         finish_close(files);
     }
+}
+
+const char *secret_files_why_retained(const struct secret_files *files)
+{
+    for (unsigned i = 0; files != NULL && i < files->count; i++) {
+        if (files->why_retained[i][0] != '\0') {
+            return files->why_retained[i];
+        }
+    }
+    return NULL;
 }
 
 /* Leaves out an option that is not set, and a pipe, which gives its secret only once. */
@@ -159,7 +172,10 @@ static void apply_if_changed(struct secret_files *files, struct secret_file *fil
     struct log *log = files->cluster->context->log;
     const char *why =
         file->error != 0 ? strerror(file->error) : file->apply(files, buf_slice(&file->contents));
+    char *why_retained = files->why_retained[file - files->each];
+    why_retained[0] = '\0';
     if (why != NULL) {
+        (void)snprintf(why_retained, WHY_LEN, "%.200s: %s", file->path, why);
         LOG_EVENT(log, LOG_LEVEL_WARN, "secret_retained", log_text("file", file->path),
                   log_text("why", why));
     } else if (file->version != 0) {

@@ -12,6 +12,10 @@ struct secret_files;
 /* Borrows the modules that use the secrets; `web` and `resp` are NULL if their port is off. */
 struct secret_files *secret_files_open(struct cluster *cluster, struct web *web, struct resp *resp);
 
+/* Returns the path and the fault of a file that was missing or invalid when it was last read, or
+ * NULL if there is none. `files` may be NULL. */
+const char *secret_files_why_retained(const struct secret_files *files);
+
 /* Uses none of the borrowed modules after this call. Frees `files` and calls `cb` once no read is
  * running, which may be within this call. */
 void secret_files_close(struct secret_files *files, void (*cb)(void *ctx), void *ctx);

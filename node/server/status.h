@@ -8,6 +8,8 @@
 
 struct resp;
 struct api_port;
+struct event_notes;
+struct secret_files;
 struct web;
 struct history_sample;
 
@@ -17,7 +19,9 @@ struct status_sources {
     const struct cluster *cluster;
     struct api *api;
     const struct api_port *api_port; /* NULL: there is no network port */
+    const struct event_notes *event_notes;
     const struct memory_check *memory_check;
+    const struct secret_files *secret_files; /* NULL while the node starts or stops */
     struct service *service;
     const struct call_meter *meter;
     const struct web *web;   /* NULL: there is no HTTP port */
@@ -37,7 +41,7 @@ void status_report_members(const struct status_sources *sources, struct fields *
 void status_report_sample(const struct status_sources *sources, struct history_sample *out_sample);
 
 /* Appends the fields about the cluster's members to a status reply. The next three functions append
- * the members' metrics, the warnings, and the warnings' metrics. */
+ * the members' metrics, the warnings and notes, and the warnings' metrics. */
 void status_add_members(const struct status_sources *sources, struct fields *out);
 void status_add_member_metrics(const struct status_sources *sources, struct fields *out);
 void status_add_warnings(const struct status_sources *sources, struct fields *out);

@@ -98,9 +98,9 @@ def case_installed_fields(manual: pathlib.Path, build: pathlib.Path) -> str:
             [build / "tenure", command, "--json", "--socket", cluster.nodes[0].socket_path]))
             for command in ("status", "members"))
     of_member = set(members["members"][0])
-    reported = {re.sub(r"^(warning|advice)_.*", r"\1_NAME", name) for name in status}
+    reported = {re.sub(r"^(warning|note|advice)_.*", r"\1_NAME", name) for name in status}
     in_source = fields_in_source()
-    unseen = reported - in_source - {"warning_NAME", "advice_NAME"}
+    unseen = reported - in_source - {"warning_NAME", "note_NAME", "advice_NAME"}
     check(not unseen, f"the search of the source misses {unseen}, so it may miss others")
     page = (manual / "monitoring.md").read_text("utf-8")
     for heading, fields in (("Status fields", reported | (in_source - of_member)),

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/cli/commands/doctor.h"
 #include "client/cli/commands/members.h"
 #include "client/cli/screen.h"
 #include "client/cli/wait_notice.h"
@@ -107,6 +108,7 @@ static void print_next_after_init(const struct cli *cli)
     uint64_t wanted = reply_number(status, "voters_designed");
     uint64_t missing = sub_or_zero_u64(wanted, max_u64(reply_number(status, "members"), 1));
     (void)fflush(stdout);
+    doctor_warn_of_addresses(status);
     if (missing == 0) {
         fputs("Next, check the cluster:\n  tenure status\n", stderr);
     } else if (reply_number(status, "tls") != 0) {

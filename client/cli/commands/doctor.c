@@ -3,11 +3,14 @@
  * It reads nothing but `status`, and prints what client/findings makes of that. */
 #include "client/cli/commands/doctor.h"
 
+#include <string.h>
+
 #include "client/cli/screen.h"
 #include "client/findings/findings.h"
 
 #define INDENT 4
 
+static void on_finding_of_address(void *ctx, const struct finding *finding);
 static void on_finding_text(void *ctx, const struct finding *finding);
 static void on_finding_json(void *ctx, const struct finding *finding);
 
@@ -51,6 +54,26 @@ enum exit_code command_doctor(struct cli *cli)
 unsigned doctor_problem_count(const struct tenure_reply *status)
 {
     return findings_examine(status, NULL, NULL);
+}
+
+void doctor_warn_of_addresses(const struct tenure_reply *status)
+{
+    (void)findings_examine(status, on_finding_of_address, NULL);
+}
+
+static void on_finding_of_address(void *ctx, const struct finding *finding)
+{
+    (void)ctx;
+    static const char *const names[] = {"name_unresolved", "address_not_up", "listens_on_loopback"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (strcmp(finding->name, names[i]) == 0) {
+            fputs("tenure: ", stderr);
+            print_text(stderr, finding->what);
+            fputc(' ', stderr);
+            print_text(stderr, finding->advice);
+            fputc('\n', stderr);
+        }
+    }
 }
 
 /* Prints one finding as text: its name, the related value, what it means, and what to do. */

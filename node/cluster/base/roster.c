@@ -35,6 +35,7 @@ struct roster {
     struct replica_member announced[REPLICA_MEMBERS_MAX];
     unsigned announced_count;
     uint64_t full_logged_ns; /* when `cluster_full` was last logged; 0: never */
+    uint64_t rewrite_ns;     /* when to repeat a failed write of the file; 0: none has failed */
 };
 
 struct pending_reconfig {
@@ -141,12 +142,13 @@ static void save_membership(struct roster *roster)
 }
 
 /* Called when the file `member`, which records that this node was admitted, has been written. A
- * failure is only logged: without the file, the node merely fails to notice if it is removed from
+ * failure stops nothing: without the file, the node merely fails to notice if it is removed from
  * the cluster while it is down. */
 static void on_member_written(void *ctx, int error)
 {
     struct roster *roster = ctx;
     if (error != 0) {
+        roster->rewrite_ns = loop_now_ns(roster->context->loop) + CONTEXT_REWRITE_NS;
         LOG_EVENT(roster->context->log, LOG_LEVEL_WARN, "member_file_unwritten",
                   log_text("why", strerror(error)));
     }
@@ -378,6 +380,11 @@ static void on_reconfig_done(struct reconfig_call *call, enum status status, con
 void roster_turn(struct roster *roster)
 {
     struct context *context = roster->context;
+    if (context->phase == NODE_PHASE_RUNNING && roster->admitted && roster->rewrite_ns != 0 &&
+        loop_now_ns(context->loop) >= roster->rewrite_ns) {
+        roster->rewrite_ns = 0;
+        save_membership(roster);
+    }
     struct dispatch_view known;
     dispatch_view(context->dispatch, &known);
     if (context->phase != NODE_PHASE_RUNNING || !(known.left || known.removed)) {

@@ -72,6 +72,9 @@ bool keyring_port_certificate_is_wanted(const struct keyring *keyring);
 /* Makes the TLS connections to peers, and gossip, use the current certificates and keys. */
 void keyring_use(struct keyring *keyring);
 
+/* Returns why the last keyring_use() left the links with their previous credentials, or NULL. */
+const char *keyring_why_unusable(const struct keyring *keyring);
+
 /* Writes the file `credentials` synchronously, and returns false with errno on failure. Call it
  * only while the node has no certificate in use, since a background write may be running later. */
 bool keyring_save_now(struct keyring *keyring);

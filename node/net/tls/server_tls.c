@@ -26,6 +26,7 @@ struct server_tls {
     const char *certificate_path;
     const char *key_path;
     uint64_t stamp; /* a hash of both files' metadata when they were last read */
+    char why_retained[SERVER_TLS_WHY_LEN]; /* why that read failed; empty if it did not */
 
     /* The source of the certificate from the cluster's root, or NULL; see server_tls_use_root(). */
     const struct root_leaf *(*get_leaf)(void *ctx);
@@ -89,12 +90,28 @@ enum server_tls_renewal server_tls_renew(struct server_tls *tls, char out_why[SE
     }
     tls->stamp = stamp;
     SSL_CTX *context = load_context(tls, out_why);
+    (void)snprintf(tls->why_retained, SERVER_TLS_WHY_LEN, "%s", context == NULL ? out_why : "");
     if (context == NULL) {
         return SERVER_TLS_RENEWAL_FAILED;
     }
     SSL_CTX_free(tls->context);
     tls->context = context;
     return SERVER_TLS_RENEWAL_DONE;
+}
+
+bool server_tls_is_retained(struct server_tls *tls, char out_why[SERVER_TLS_WHY_LEN])
+{
+    if (tls == NULL || tls->certificate_path[0] == '\0') {
+        return false;
+    }
+    if (stamp_files(tls) == tls->stamp) {
+        memcpy(out_why, tls->why_retained, SERVER_TLS_WHY_LEN);
+        return out_why[0] != '\0';
+    }
+    SSL_CTX *renewed = load_context(tls, out_why); /* a port renews only when a client comes */
+    bool has_failed = renewed == NULL;
+    SSL_CTX_free(renewed);
+    return has_failed;
 }
 
 uint64_t server_tls_until_s(struct server_tls *tls)

@@ -34,6 +34,10 @@ enum server_tls_renewal {
 /* Reloads the certificate and the key if either file has changed. */
 enum server_tls_renewal server_tls_renew(struct server_tls *tls, char out_why[SERVER_TLS_WHY_LEN]);
 
+/* Returns true, with the reason in `out_why`, if the operator's files have changed and cannot be
+ * loaded, so that clients still get the old certificate. `tls` may be NULL. */
+bool server_tls_is_retained(struct server_tls *tls, char out_why[SERVER_TLS_WHY_LEN]);
+
 /* Returns the Unix time at which the operator's chain that the next client gets begins to expire,
  * or UINT64_MAX if there is none. `tls` may be NULL. */
 uint64_t server_tls_until_s(struct server_tls *tls);
