@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <limits.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +18,7 @@
 
 #define PATH_LEN     (CONFIG_PATH_LEN_MAX + 16u)
 #define RESOLVED_LEN (PATH_MAX + PATH_LEN)
+#define USER_LEN     33u
 
 int preflight_directory_error(const char *dir)
 {
@@ -33,6 +35,58 @@ int preflight_directory_error(const char *dir)
         return ENOTDIR;
     }
     return faccessat(AT_FDCWD, dir, R_OK | W_OK | X_OK, AT_EACCESS) == 0 ? 0 : errno;
+}
+
+/* Writes the user's name, or its number if it has no name. chown accepts both. */
+static void format_user(uid_t uid, char out_name[USER_LEN])
+{
+    struct passwd user;
+    struct passwd *found = NULL;
+    char text[1024];
+    (void)getpwuid_r(uid, &user, text, sizeof text, &found);
+    if (found == NULL || snprintf(out_name, USER_LEN, "%s", user.pw_name) >= (int)USER_LEN) {
+        (void)snprintf(out_name, USER_LEN, "%u", (unsigned)uid);
+    }
+}
+
+/* As preflight_find_foreign_file(), for the entries of `dir`/`below`. `below` is empty, or ends
+ * with a slash. */
+static bool find_foreign_entry(const char *dir, const char *below,
+                               char out_advice[LOG_VALUE_LEN_MAX])
+{
+    char path[PATH_LEN];
+    (void)snprintf(path, sizeof path, "%s/%s", dir, below);
+    DIR *entries = opendir(path);
+    if (entries == NULL) {
+        return false;
+    }
+    bool is_found = false;
+    const struct dirent *entry = NULL;
+    while (!is_found && (entry = readdir(entries)) != NULL) {
+        const char *name = entry->d_name;
+        struct stat about;
+        is_found = name[0] != '.' && strcmp(name, "lost+found") != 0 &&
+                   fstatat(dirfd(entries), name, &about, 0) == 0 && about.st_uid != geteuid() &&
+                   faccessat(dirfd(entries), name, R_OK | W_OK, AT_EACCESS) != 0;
+        if (is_found) {
+            char owner[USER_LEN];
+            char self[USER_LEN];
+            format_user(about.st_uid, owner);
+            format_user(geteuid(), self);
+            (void)snprintf(out_advice, LOG_VALUE_LEN_MAX,
+                           "%s%.64s belongs to user %s, but the node runs as %s. If a start by "
+                           "that other user left it, run `chown -R %s` on the data directory",
+                           below, name, owner, self, self);
+        }
+    }
+    (void)closedir(entries);
+    return is_found;
+}
+
+bool preflight_find_foreign_file(const char *dir, char out_advice[LOG_VALUE_LEN_MAX])
+{
+    return dir[0] != '\0' && (find_foreign_entry(dir, "raft/", out_advice) ||
+                              find_foreign_entry(dir, "", out_advice));
 }
 
 bool preflight_is_new(const char *dir)

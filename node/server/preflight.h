@@ -11,6 +11,11 @@
 /* Returns 0 if this process can write to the directory or create it, else an errno value. */
 int preflight_directory_error(const char *dir);
 
+/* Looks in the data directory for a file of another user that this process cannot read and write,
+ * as a start by root leaves. If there is one, returns true and writes advice that names the file,
+ * both users and the cure. */
+bool preflight_find_foreign_file(const char *dir, char out_advice[LOG_VALUE_LEN_MAX]);
+
 /* Returns true if the data directory has no identity file and no Raft log, which means that its
  * node has never been in a cluster. */
 bool preflight_is_new(const char *dir);

@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import socket
 import subprocess
@@ -150,6 +151,33 @@ def case_ordinary_user():
         wait_until(lambda: log_of(node).count("=started ") == 3, "the third start")
         code, text = run_with(node, CHECK)
         check(code == 0 and "not_checked option=socket" in text, f"mode 0060: {code}: {text}")
+
+
+@pytest.mark.parametrize("is_first", [False, True], ids=["later_start", "first_start"])
+def case_started_once_as_root(is_first):
+    """The next start names one of root's files, both users and a cure, and that cure works."""
+    if os.geteuid() != 0:
+        raise Skip("needs root, to start the node as two users")
+    with Cluster(1, options=SMALL, ready=False) as cluster:
+        node = cluster.nodes[0]
+        drop_privileges(cluster, node)
+        service = node.prefix
+        node.prefix = [] if is_first else service
+        cluster.found()
+        node.stop()
+        node.prefix = []
+        cluster.restart(node)
+        cluster.cli(node, "claim", "k", "--owner", "alice", "--ttl", "1h", "--wait", "30s")
+        node.stop()
+        node.prefix = service
+        code, text = run_with(node, START)
+        said = re.search(r'event=data_refused .* advice="(\S+) belongs to user root, but the node '
+                         r"runs as nobody\..*`(chown .*)`", text)
+        check(code == 3 and said, f"exit {code}: {text}")
+        check(os.stat(os.path.join(node.data, said[1])).st_uid == 0, f"{said[1]} is not root's")
+        subprocess.run([*said[2].split(), node.data], check=True)
+        cluster.restart(node)
+        wait_until(lambda: "alice" in cluster.cli(node, "owner", "k")[1], "the lease is back")
 
 
 def case_groups_of_the_service():
