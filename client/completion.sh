@@ -26,7 +26,8 @@ _tenure_words()
         'heartbeat') echo --owner= --ttl= --if-token= --namespace= ;;
         'release') echo --owner= --if-token= --stdin --namespace= ;;
         'hold') echo --owner= --ttl= --wait= --limit= --weight= \
-            --shared --fair --permit= --meta= --identity= --namespace= ;;
+            --shared --fair --quiet --permit= --meta= --identity= \
+            --namespace= ;;
         'elect') echo --owner= --ttl= --wait= --meta= --identity= \
             --namespace= ;;
         'teardown') echo --owner= --ttl= --wait= --meta= --identity= \

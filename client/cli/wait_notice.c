@@ -32,7 +32,7 @@ static bool is_node_absent(void);
 
 void wait_notice_start(const struct cli *cli)
 {
-    if (!isatty(STDERR_FILENO)) {
+    if (!isatty(STDERR_FILENO) || cli->options.quiet) {
         return;
     }
     const char *path = cli->options.socket != NULL ? cli->options.socket : TENURE_SOCKET_DEFAULT;

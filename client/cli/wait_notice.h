@@ -7,7 +7,7 @@
 
 /* Schedules a notice that tells the user what the command is waiting for. It appears after one
  * second, unless the command has printed something or ended by then, and names the socket if no
- * node listens there. Call this at most once. */
+ * node listens there. With --quiet there is no notice. Call this at most once. */
 void wait_notice_start(const struct cli *cli);
 
 /* Schedules the notice of wait_notice_start() again, after the user has answered a question. */
