@@ -1,4 +1,5 @@
 """docs/recipes.md works as written. A recipe that needs more than a shell has its own case."""
+import contextlib
 import importlib.util
 import json
 import os
@@ -12,6 +13,7 @@ import pytest
 
 from console import ROOT, Reader
 from harness import Cluster, Skip, check, wait_until
+from held_commands import Queues, leave
 from hosts import Network
 from manual_pages import checkout, temporary_folder
 from postgres import postgresql
@@ -54,6 +56,26 @@ def case_recipes():
     return f"{count} commands"
 
 
+def case_recipes_pause_while_jobs_run():
+    """The pause begins when the operator queues, although the semaphore still has room."""
+    with Cluster(1) as cluster, contextlib.ExitStack() as stack:
+        queues = Queues(cluster, cluster.nodes[0], stack)
+        job = queues.enter("deploys", "--limit", "3")
+        pause = queues.queue("deploys", "--owner", "operator", "--wait", "10m", verb="acquire",
+                             command=())
+        late = queues.queue("deploys", "--limit", "3")
+        check(queues.describe("deploys")["holding"] == 1, "a job has passed the operator")
+        for verb in ("claim", "take"):  # the catch: these do not queue
+            said = queues.cli(verb, "job", "--owner", "eve", "--permit", "deploys=3")
+            check(said[0] == 0, f"{verb} gets no place: {said}")
+            queues.cli("release", "job", "--owner", "eve")
+        leave(job)
+        check("GRANTED" in pause.line(), "the operator does not get the key")
+        check(queues.describe("deploys")["waiting"] == 1, "the later job does not wait")
+        queues.cli("release", "deploys", "--owner", "operator")
+        check(late.line().startswith("in "), "the later job does not run after the pause")
+
+
 def start_as_cron(command, node, home):
     """Starts a command with the shell, the directory and the few variables that cron gives it."""
     environment = {"PATH": f"{os.environ['TENURE_BUILD']}:{os.defpath}",
@@ -68,7 +90,7 @@ def mail_of(*jobs):
 
 
 def case_recipes_cron():
-    """Of three hosts one runs each job, runs do not overlap, and only an outage causes mail."""
+    """Of three hosts one runs each job, runs do not overlap, and only a failure causes mail."""
     text = pathlib.Path(ROOT, PAGE).read_text("utf-8")
     crontab = "".join(re.findall(r"```crontab\n(.*?)```", text, re.DOTALL))
     check("%" not in crontab, "cron turns % into a new line")
@@ -91,16 +113,22 @@ def case_recipes_cron():
         with cluster.leader().api() as api:  # The next run is due, and the first still lasts.
             api.result("take", key="sync/turn", owner="test", ttl_ms=60_000)
             api.result("release", key="sync/turn", owner="test")
-        mail += mail_of(*fire(sync))
-        check("sync HELD" in pathlib.Path(home, "sync.log").read_text(), "no run was skipped")
+        second = fire(sync)
+        mail += mail_of(*second)
+        check(sorted(job.returncode for job in second) == [1, 1, 121], "no run was skipped")
         check(runs.read_text() == "backup\nsync\n", f"these jobs ran: {runs.read_text()}")
         runs.unlink()
         mail += mail_of(*first)
         check(not mail, f"cron would mail: {mail}")
 
+        pathlib.Path(home, "sync.sh").unlink()
+        hold = sync.partition("&&")[2]
+        check("cannot run" in mail_of(start_as_cron(hold, cluster.nodes[0], home)),
+              "a missing script causes no mail")
+
         for node in cluster.nodes[1:]:
             node.kill()
-        for job in fire(backup):
+        for job in fire(backup) + fire(hold):
             check(re.search("UNAVAILABLE|UNKNOWN", mail_of(job)), "an outage causes no mail")
         check(not runs.exists(), "a job ran without a quorum")
 
