@@ -37,16 +37,25 @@ int preflight_directory_error(const char *dir)
     return faccessat(AT_FDCWD, dir, R_OK | W_OK | X_OK, AT_EACCESS) == 0 ? 0 : errno;
 }
 
-/* Writes the user's name, or its number if it has no name. chown accepts both. */
+/* Writes the user's name, or its number if /etc/passwd lacks it. chown accepts both. getpwuid() in
+ * a static program may need modules that it cannot load. */
 static void format_user(uid_t uid, char out_name[USER_LEN])
 {
+    (void)snprintf(out_name, USER_LEN, "%u", (unsigned)uid);
+    FILE *file = fopen("/etc/passwd", "re");
+    if (file == NULL) {
+        return;
+    }
     struct passwd user;
     struct passwd *found = NULL;
     char text[1024];
-    (void)getpwuid_r(uid, &user, text, sizeof text, &found);
-    if (found == NULL || snprintf(out_name, USER_LEN, "%s", user.pw_name) >= (int)USER_LEN) {
-        (void)snprintf(out_name, USER_LEN, "%u", (unsigned)uid);
+    while (fgetpwent_r(file, &user, text, sizeof text, &found) == 0) {
+        if (user.pw_uid == uid && strlen(user.pw_name) < USER_LEN) {
+            (void)snprintf(out_name, USER_LEN, "%.32s", user.pw_name);
+            break;
+        }
     }
+    (void)fclose(file);
 }
 
 /* As preflight_find_foreign_file(), for the entries of `dir`/`below`. `below` is empty, or ends

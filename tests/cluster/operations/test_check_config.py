@@ -170,6 +170,8 @@ def case_started_once_as_root(is_first):
         cluster.cli(node, "claim", "k", "--owner", "alice", "--ttl", "1h", "--wait", "30s")
         node.stop()
         node.prefix = service
+        text = run_with(node, CHECK)[1]
+        check("chown -R nobody" in text, f"the check does not warn: {text}")
         code, text = run_with(node, START)
         said = re.search(r'event=data_refused .* advice="(\S+) belongs to user root, but the node '
                          r"runs as nobody\..*`(chown .*)`", text)
