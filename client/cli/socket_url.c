@@ -56,10 +56,6 @@ char *url_with_absolute_paths(const char *url)
 
 const char *url_advice_for(const struct tenure_failure *failure)
 {
-    if (strcmp(failure->status, "NOT_CONNECTED") == 0) {
-        return "Check the addresses in the URL, and that those nodes run with --api. The URL names "
-               "that port, not the one of --listen.\n";
-    }
     if (strstr(failure->message, "only for root") != NULL) {
         return "Administration is local: run this on a node's host, without the URL.\n";
     }

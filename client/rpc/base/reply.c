@@ -160,6 +160,18 @@ struct tenure_outcome *reply_outcome(struct tenure_reply *reply, size_t idx)
     return (struct tenure_outcome *)(void *)(block + ((const char *)&reply->outcomes[idx] - block));
 }
 
+/* Returns the cure for a node's refusal, or NULL. Only the node's words tell two denials apart. */
+static const char *hint_for(enum status status, const char *message)
+{
+    if (status == STATUS_DENIED && strstr(message, "was revoked") != NULL) {
+        return "`tenure access token` makes a new token";
+    }
+    if (status == STATUS_DENIED && strstr(message, " lacks the role ") != NULL) {
+        return "`tenure access grant` adds the role";
+    }
+    return status == STATUS_UNINITIALISED ? FAILURE_HINT_NO_CLUSTER : NULL;
+}
+
 enum tenure_error failure_set(struct tenure_failure *out_failure, enum status status,
                               struct slice detail, const struct violation *violation)
 {
@@ -188,7 +200,16 @@ enum tenure_error failure_set(struct tenure_failure *out_failure, enum status st
         put(out_failure->message + len, sizeof out_failure->message - len,
             "; this client speaks protocol version %u", PROTOCOL_VERSION);
     }
+    failure_add_hint(out_failure, hint_for(status, out_failure->message));
     return error;
+}
+
+void failure_add_hint(struct tenure_failure *failure, const char *hint)
+{
+    if (failure != NULL && hint != NULL) {
+        size_t len = strlen(failure->message);
+        put(failure->message + len, sizeof failure->message - len, "; hint: %s", hint);
+    }
 }
 
 /* Returns the bytes of the request's keys with their NULs. The outcomes get copies of them. */

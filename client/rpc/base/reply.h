@@ -37,4 +37,10 @@ struct tenure_outcome *reply_outcome(struct tenure_reply *reply, size_t idx);
 enum tenure_error failure_set(struct tenure_failure *out_failure, enum status status,
                               struct slice detail, const struct violation *violation);
 
+#define FAILURE_HINT_NO_CLUSTER                                                                    \
+    "join the node to a cluster, or run `tenure cluster init` if there is none yet"
+
+/* Appends a hint to the message. Does nothing if either argument is NULL. */
+void failure_add_hint(struct tenure_failure *failure, const char *hint);
+
 #endif

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "client/rpc/base/io.h"
 #include "client/rpc/base/process.h"
@@ -266,7 +267,8 @@ static void begin_unix(struct dial *dial, struct attempt *attempt)
     if (st != STATUS_OK) {
         fail_attempt(dial, attempt, st,
                      st == STATUS_DENIED ? "this user has no permission to open the socket"
-                                         : "no node answers");
+                     : access(dial->plan.url->socket, F_OK) != 0 ? "no such socket"
+                                                                 : "no node answers");
         return;
     }
     attempt->stage = STAGE_HANDSHAKE;
