@@ -41,6 +41,13 @@ def timeout_error(keys: list[str], wait_ms: int | None, refusal: Outcome) -> Loc
     )
 
 
+def unit_hint(ttl_ms: int, cause: str | None) -> str:
+    """Returns what to append to the report of a loss, if the TTL was probably meant as seconds."""
+    if ttl_ms >= 1000 or cause not in (None, "paused", "unreachable", "expired"):
+        return ""
+    return f"; ttl_ms is in milliseconds, so for {ttl_ms} seconds write {ttl_ms * 1000}"
+
+
 async def lost_error(
     client: BaseClient, key: str, row: Row, answer: Outcome | None
 ) -> LockLostError:
@@ -65,6 +72,6 @@ async def lost_error(
     )
     if cause is not None:
         message += f" (cause: {_CAUSES.get(cause, cause)}{f' by {taker}' if taker else ''})"
-    error = LockLostError(message)
+    error = LockLostError(message + unit_hint(row.ttl_ms, cause))
     error.cause, error.taker = cause, taker
     return error

@@ -285,7 +285,7 @@ class Dial:
         reasons = "; ".join(dict.fromkeys(f"{host}: {error}" for host, error in self._failures))
         return ERRORS_BY_CODE["UNAVAILABLE" if first.code == "UNKNOWN" else first.code](
             f"cannot connect to any node ({reasons}); check the URL, its token file, and that the "
-            "nodes run with --api. The URL names that port, not the one of --listen",
+            "nodes run with --api. The URL names that port, not the one of --listen or --http",
             status=first.status,
             detail=first.detail,
         )

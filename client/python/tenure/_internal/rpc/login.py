@@ -65,7 +65,8 @@ class TokenFile:
         except OSError as error:
             raise_if_foreign(error)
             return lack_of_descriptors(error, "cannot read the token file") or self._invalid(
-                f"must be a file that this process can read ({error.strerror})"
+                f"must be a file that this process can read ({error.strerror}), as "
+                "`tenure access token` writes it"
             )
         if (found := _FIRST_LINE.match(text)) is None:
             return self._invalid("must begin with a token, as `tenure access token` writes it")

@@ -92,7 +92,10 @@ def _error_of(error: OSError, path: bytes) -> TenureError:
     if (lack := lack_of_descriptors(error, f"cannot connect to the node at {shown}")) is not None:
         return lack
     advice = "check that tenured is running and that socket_path or TENURE_SOCKET names its socket"
-    if ":" in shown and "/" not in shown:
+    if error.errno == errno.ECONNREFUSED:
+        advice += (". If it does, this socket file is stale: in a container, mount the socket's "
+                   "directory and not the file")
+    elif (":" in shown and "/" not in shown) or "?token_file=" in shown:
         advice += "; a network port is named as tenure://HOST:PORT?token_file=PATH"
     return UnavailableError(f"{failure}; {advice}", status="NOT_CONNECTED", detail=shown)
 
