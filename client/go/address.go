@@ -106,11 +106,11 @@ func (a *address) credentials() (*credentials, *Error) {
 	}
 	file, err := os.ReadFile(a.tokenFile)
 	if err != nil {
-		return nil, errorf(ErrInvalid, "cannot read token_file: %w", err)
+		return nil, errorf(ErrInvalid, "cannot read token_file: %w; %s", err, tokenFileHint)
 	}
 	token, _, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(string(file), "\ufeff")), "\n")
 	if token = strings.TrimSpace(token); token == "" || tokenPattern.FindString(token) != token {
-		return nil, errorf(ErrInvalid, "%s does not begin with an access token", a.tokenFile)
+		return nil, errorf(ErrInvalid, "%s does not begin with an access token; %s", a.tokenFile, tokenFileHint)
 	}
 	path, c := a.caFile, &credentials{token: token, files: string(file)}
 	if path != "" {

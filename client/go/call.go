@@ -124,6 +124,9 @@ func (c *Client) giveUp(ctx context.Context, k *call) error {
 	}
 	if k.trouble != nil {
 		e.Status, e.Message = k.trouble.Status, k.trouble.Message
+		if c.isRemote() && !c.hasConnected.Load() && e.Status == "" {
+			e.Message += "; " + portHint
+		}
 	} else if e.Err != nil && !k.isUnknown {
 		return e.Err
 	}

@@ -233,13 +233,13 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 	}
 	socket, err := dial(ctx, network, t.address)
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		return nil, errorf(ErrDenied, "cannot trust %s: %w", t.address, err)
+		return nil, errorf(ErrDenied, "cannot trust %s: %w; %s", t.address, err, trustHint)
 	} else if network == "unix" && errors.Is(err, syscall.EINVAL) {
 		return nil, errorf(ErrInvalid, "the path of the socket %s is too long: %w", t.address, err)
 	} else if network == "unix" && errors.Is(err, os.ErrPermission) {
 		return nil, errorf(ErrDenied, "%w; run as the node's user, or set its socket_mode and socket_group", err)
 	} else if err != nil {
-		return nil, errorf(ErrUnavailable, "cannot connect to %s: %v", t.address, err)
+		return nil, errorf(ErrUnavailable, "cannot connect to %s: %v%s", t.address, err, dialHint(network, t.address, err))
 	}
 	n := newConn(d.Client, socket, t.address, creds.token)
 	n.files = creds.files

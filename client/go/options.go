@@ -55,7 +55,7 @@ func (o *Options) apply(r *request) error {
 	}
 	switch {
 	case r.ttl < 10*time.Millisecond || r.ttl > 24*time.Hour:
-		return errorf(ErrInvalid, "TTL must be 10ms to 24h (got %v)", r.ttl)
+		return errorf(ErrInvalid, "TTL must be 10ms to 24h (got %v); it is a time.Duration, such as 30*time.Second", r.ttl)
 	case o.Grace != 0 && r.method != "claim":
 		return errorf(ErrInvalid, "only Claim and Teardown take a Grace (got %v)", o.Grace)
 	case o.Shared && o.Limit != 0 || o.Weight != 0 && o.Limit == 0:

@@ -355,5 +355,6 @@ func (d *decoder) failure() *Error {
 	if m["detail"] != "" {
 		e.Message += ": " + m["detail"]
 	}
+	e.Message += refusalHint(e)
 	return e
 }
