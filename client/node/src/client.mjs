@@ -7,7 +7,7 @@ import { LeaseLost, Unavailable, invalid, lossMessage } from "./errors.mjs";
 import { Grant } from "./grant.mjs";
 import { Observer } from "./observer.mjs";
 import {
-  checkInteger, guardHandler, keyOf, warnOfOptions, warnOnce, withOwnPermit,
+  checkInteger, guardHandler, isHttpUrl, keyOf, warnOfOptions, warnOnce, withOwnPermit,
 } from "./options.mjs";
 import { Owners } from "./owners.mjs";
 import { Pool } from "./pool.mjs";
@@ -38,7 +38,7 @@ export class Tenure {
 
   /** @param {Options} options */
   constructor({ urls, tokenFile, ca, namespace, ttlMs = 10000, onError, ...unknown }) {
-    if (!urls?.length || !urls.every?.((url) => /^https?:$/.test(new URL(url).protocol))) {
+    if (!urls?.length || !urls.every?.(isHttpUrl)) {
       throw invalid(TypeError, "urls must be an array of one or more http:// or https:// URLs");
     }
     checkInteger("ttlMs", ttlMs, 1000);

@@ -2,12 +2,14 @@
 import { readFileSync } from "node:fs";
 import { resolve as resolvePath } from "node:path";
 import { createSecureContext } from "node:tls";
-import { invalid } from "./errors.mjs";
+import { asError, invalid, withHint } from "./errors.mjs";
 
 /** @typedef {import("./types.mjs").Options} Options */
 
 // Node leaves these out of a context to which a root is added.
 const EXTRA_ROOTS_PATH = resolvePath(process.env.NODE_EXTRA_CA_CERTS ?? "");
+
+const FILE_HINT = "`tenure access token` writes a token file";
 
 export class Credentials {
   #path; #hasOwnRoots; #secureContext;
@@ -26,8 +28,15 @@ export class Credentials {
   secret() {
     if (this.#path === undefined) throw invalid(TypeError, "the option tokenFile is missing");
     const failure = this.#read();
-    if (failure && !this.#content) throw failure;
+    if (failure && !this.#content) throw withHint(asError(failure), FILE_HINT);
     return this.#content.split(/\s/)[0];
+  }
+
+  // Says what is wrong if the file has no token. Such a file has no root either, so the first sign
+  // of it is a certificate that cannot be verified.
+  get fault() {
+    if (/^tenure_[\da-f]{64}(\s|$)/i.test(this.#content)) return undefined;
+    return `${this.#path} does not begin with an access token; ${FILE_HINT}`;
   }
 
   // Returns the error if the file cannot be read.

@@ -60,7 +60,50 @@ export function errorOf(verb, { status, error, outcomes }) {
   const code = error?.code ?? (status >= 400 && status < 500 ? "REJECTED" : "UNKNOWN");
   const labels = new Set([status, code, error?.status].filter(Boolean));
   const detail = error?.code ? ` (${[...labels].join(" ")})` : "";
-  return Object.assign(new Error(`${verb}: ${said}${detail}`), { code });
+  const failure = Object.assign(new Error(`${verb}: ${said}${detail}`), { code });
+  return withHint(failure, hintFor(REFUSAL_HINTS, failure));
+}
+
+const NO_CLUSTER = "join it to a cluster, or run `tenure cluster init` if there is none yet";
+const PORT = "check that the URL names the port of a running node's --http, not the one of " +
+  "--api or --listen";
+
+/** @type {[RegExp, string][]} */
+const REFUSAL_HINTS = [
+  [/UNINITIALISED\)$/, NO_CLUSTER],
+  [/was revoked.*DENIED\)$/, "`tenure access token` makes a new token"],
+  [/ lacks the role .*DENIED\)$/, "`tenure access grant` adds the role"],
+];
+
+/** @type {[RegExp, string | undefined][]} */
+const DIAL_HINTS = [
+  [/unrecognized name/, "the node has no certificate: it is a sidecar without --http-tls-cert, " +
+    `or in no cluster yet, so ${NO_CLUSTER}`],
+  [/^a node is not ready|^the proxy/, undefined], // The port has answered in HTTP.
+  [/certificate/, `the node may be of another cluster, or need the option ca. Also ${PORT}`],
+  [/^/, PORT],
+];
+
+/** @param {[RegExp, string | undefined][]} hints @param {Error} error */
+function hintFor(hints, { message }) {
+  return hints.find(([pattern]) => pattern.test(message))?.[1];
+}
+
+/** The cure for the error of a client that has never reached a node. @param {Error} error */
+export function dialHint(error) {
+  return hintFor(DIAL_HINTS, error);
+}
+
+/**
+ * Appends a cure to the message, and to the stack, which is what Node prints. The error stays the
+ * same object, with its class and code.
+ * @template {Error} T @param {T} error @param {string | undefined} hint
+ */
+export function withHint(error, hint) {
+  if (!hint) return error;
+  const message = `${error.message.trimEnd()}; ${hint}`;
+  const stack = error.stack?.replace(error.message, () => message);
+  return Object.assign(error, { message, stack });
 }
 
 /** @param {NonNullable<Reply["error"]>} error */

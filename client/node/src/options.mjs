@@ -1,5 +1,5 @@
 // Checks the caller's options.
-import { asError, invalid } from "./errors.mjs";
+import { asError, invalid, withHint } from "./errors.mjs";
 
 /** @typedef {import("./errors.mjs").OnError} OnError */
 /** @typedef {import("./types.mjs").Options} Options */
@@ -24,7 +24,17 @@ export function warnOfOptions(call, unknown) {
 /** @param {string} name @param {number} value @param {number} min */
 export function checkInteger(name, value, min) {
   if (Number.isInteger(value) && value >= min) return;
-  throw invalid(RangeError, `${name} must be a whole number of at least ${min}`);
+  const unit = name.endsWith("Ms") ? " (milliseconds)" : "";
+  throw invalid(RangeError, `${name} must be a whole number of at least ${min}${unit}`);
+}
+
+/** @param {string | URL} url */
+export function isHttpUrl(url) {
+  try {
+    return /^https?:$/.test(new URL(url).protocol);
+  } catch (error) {
+    throw withHint(asError(error), "each of urls has the form https://HOST:PORT");
+  }
 }
 
 /**

@@ -2,6 +2,7 @@
 import { lookup } from "node:dns/promises";
 import { performance } from "node:perf_hooks";
 import { Connection } from "./connection.mjs";
+import { dialHint, withHint } from "./errors.mjs";
 import { Pace } from "./pace.mjs";
 import {
   ANSWER_MS, ATTEMPT_MS, after, backoff, clearTimeout, jitter, setTimeout,
@@ -43,7 +44,11 @@ export class Pool {
     this.#servers = urls.map((url) =>
       ({ url, targets: /** @type {Target[]} */ ([]), isLookingUp: false }));
     this.#credentials = credentials;
-    this.#onError = (/** @type {Error} */ error) => onError((this.failure = error));
+    this.#onError = (/** @type {Error} */ error) => {
+      // Once a node has answered, the settings are right, and a failure is an outage.
+      if (this.#quickestMs === Infinity) withHint(error, credentials.fault ?? dialHint(error));
+      onError((this.failure = error));
+    };
   }
 
   // The quickest answer so far. Silence for that long is distance, and no sign of a failure.

@@ -1,6 +1,6 @@
 // Repeats a call until a node decides it.
 import { performance } from "node:perf_hooks";
-import { asError, errorOf } from "./errors.mjs";
+import { asError, errorOf, withHint } from "./errors.mjs";
 import { isDefinite, readReply } from "./reply.mjs";
 import { ATTEMPT_MS, after, backoff, clearTimeout, setTimeout } from "./timers.mjs";
 
@@ -85,6 +85,7 @@ export class Rpc {
         timer = after(reply.sent + pauseMs - performance.now(), () => attempt().catch(fail));
         if (isOvertaken) return;
         session.failure = errorOf(verb, reply);
+        if (reply.status === 401) withHint(session.failure, this.#credentials.fault);
         const isRotated =
           [401, 403].includes(reply.status) && secret !== this.#credentials.secret();
         if (isDefinite(reply) && !isRotated) throw session.failure;
