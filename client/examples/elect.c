@@ -28,13 +28,16 @@ static void print_leader(struct tenure_client *client, const char *key)
     struct tenure_item item = {.key = key};
     struct tenure_call call = {.items = &item, .item_count = 1};
     struct tenure_reply *reply = NULL;
-    if (tenure_owner(client, &call, &reply, NULL) == TENURE_ERROR_NONE) {
-        const struct tenure_lease *lease = &reply->leases[0];
-        if (lease->key != NULL && lease->meta != NULL) {
-            printf("the leader is at %.*s\n", (int)lease->meta_len, (const char *)lease->meta);
-        }
-        tenure_reply_free(reply);
+    struct tenure_failure failure;
+    if (tenure_owner(client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+        fprintf(stderr, "cannot read the leader: %s\n", failure.message);
+        return;
     }
+    const struct tenure_lease *lease = &reply->leases[0];
+    if (lease->key != NULL && lease->meta != NULL) {
+        printf("the leader is at %.*s\n", (int)lease->meta_len, (const char *)lease->meta);
+    }
+    tenure_reply_free(reply);
 }
 
 /* Returns true once a signal has come, and waits up to `wait_ms` for one. */
