@@ -1,0 +1,31 @@
+/* Asks for a lease in the cluster of TENURE_SOCKET, and prints the error.
+ *
+ *     first_day_caller NAMESPACE TTL_MS */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/tenure.h"
+
+int main(int argc, char **argv)
+{
+    if (argc != 3) {
+        return 2;
+    }
+    struct tenure_options options = {.socket = getenv("TENURE_SOCKET")};
+    struct tenure_item item = {.key = "c"};
+    struct tenure_permit_call ask = {.call = {.ns = argv[1],
+                                              .items = &item,
+                                              .item_count = 1,
+                                              .ttl_ms = strtoull(argv[2], NULL, 10)}};
+    struct tenure_client *client = NULL;
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    bool has_failed = tenure_client_create(&options, &client, &failure) != TENURE_ERROR_NONE ||
+                      tenure_acquire(client, &ask, &reply, &failure) != TENURE_ERROR_NONE;
+    if (has_failed) {
+        fprintf(stderr, "%s: %s\n", tenure_error_name(failure.error), failure.message);
+    }
+    tenure_reply_free(reply);
+    tenure_client_destroy(client);
+    return has_failed ? 1 : 0;
+}

@@ -1,0 +1,12 @@
+module tenure/tests/first_day/go_caller
+
+go 1.21
+
+require tenure.invalid/tenure v0.4.0
+
+require (
+	github.com/vmihailenco/msgpack/v5 v5.4.1 // indirect
+	github.com/vmihailenco/tagparser/v2 v2.0.0 // indirect
+)
+
+replace tenure.invalid/tenure => ../../../client/go
