@@ -11,6 +11,7 @@ import pytest
 from harness import Cluster, check, wait_until
 from held_commands import Queues, run
 from node_reports import metric
+from redis_port import Wire
 from terminal import at_terminal, expect
 
 
@@ -112,3 +113,13 @@ def case_cli_missing_role():
         expect(ended, 126, r"^  tenure access grant workers lock tenure.hold$")
         cluster.cli(cluster.nodes[0], *ended[2].splitlines()[-1].split()[1:])
         expect(run(cluster, remote, *hold), 0, "GRANTED")
+
+
+def case_denial_that_root_cannot_help():
+    """Only a refusal that depends on the user advises another user."""
+    with Cluster(1, ["--redis=127.0.0.1:0"]) as cluster:
+        node = cluster.nodes[0]
+        with Wire(int(node.status()["redis_address"].split(":")[1])) as wire:
+            wait_until(lambda: wire.ask("SET", "k", "v", "NX", "PX", "60000") == "OK", "a lock")
+        code, _, err = cluster.cli(node, "take", "k", "--namespace", "redis:0", "--owner", "me")
+        check(code != 0 and "belong to the Redis port" in err and "root" not in err, err)
