@@ -85,6 +85,7 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
 static void try_all(struct dns *dns, struct host_name *name, const struct address *found,
                     unsigned count);
 static void find_itself(struct dns *dns, const struct address *found, unsigned count);
+static bool may_be_current(const struct dns *dns, const char *last);
 static bool choose_own(const struct dns *dns, const struct address *found, unsigned count,
                        const struct address *present, struct address *out_address);
 static void complain_unreachable(struct dns *dns, const struct address *first);
@@ -343,9 +344,20 @@ static void find_itself(struct dns *dns, const struct address *found, unsigned c
     if (count > 0 && !dns->found_itself) {
         complain_unreachable(dns, &found[0]);
     }
-    if (!known && !dns->found_itself) {
-        (void)move(dns, address_book_peers(dns->book)->self_address);
+    const char *last = address_book_peers(dns->book)->self_address;
+    if (!known && !dns->found_itself && (count == 0 || may_be_current(dns, last))) {
+        (void)move(dns, last);
     }
+}
+
+/* Returns false if this node's last address is from before it was given its name or its port, as
+ * the default on loopback is. A node that fell back on that would form a cluster which is broken.
+ */
+static bool may_be_current(const struct dns *dns, const char *last)
+{
+    struct address address;
+    return address_parse(slice_text(last), &address) == STATUS_OK &&
+           !address_is_loopback(&address) && address.port == dns->items[OWN].endpoint.address.port;
 }
 
 /* Picks the address to advertise among those of this node's name; returns false if none is usable.

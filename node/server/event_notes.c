@@ -49,10 +49,11 @@ static const struct row {
      "port is off, see remote.md or http.md."},
     {NAMES("api_connection_dropped"), CULPRIT_CLIENT, {"why"},
      "The network port has closed a client's connection.",
-     "Find the client, and give it a tenure:// URL and a valid token: see remote.md."},
+     "Look for a client or a probe that connects, and then does not log in or stops reading."},
     {NAMES("redis_connection_dropped"), CULPRIT_CLIENT, {"why"},
      "The Redis port has closed a client's connection.",
-     "Find the client, and compare its password and TLS settings with redis.md."},
+     "Look for a client or a probe that connects, and then does not log in, does not finish its "
+     "command, or stops reading."},
     {NAMES("redis_lua_lost"), CULPRIT_CLIENT, {"why", "budget"},
      "The process that runs the scripts of Redis clients was ended, and a script may have failed.",
      "The node starts a new process by itself. If this recurs, find the script that exceeds the "
@@ -77,10 +78,10 @@ static const struct row {
      "Fix the reported error of the data directory; the node retries by itself."},
     {NAMES("join_unanswered"), CULPRIT_JOIN, {"addresses", "own"},
      "No member of a cluster answers this node.",
-     "Open the TCP port of those addresses. If they are wrong or on loopback, correct the members' "
-     "--advertise and --listen, and create a new join token."},
+     "Start a member at those addresses, or open its TCP port. If they are wrong or on loopback, "
+     "correct the members' --advertise and --listen, and create a new join token."},
     {NAMES("join_waits"), CULPRIT_JOIN, {"address", "why"},
-     "The cluster does not admit this node yet.",
+     "A member has answered that it cannot admit this node yet; `why` has its words.",
      "Run `tenure doctor` on the host at that address; this node retries by itself."},
     {NAMES("join_answer_unusable"), CULPRIT_JOIN, {NULL},
      "The cluster's answer does not match this node's join token.",

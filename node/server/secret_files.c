@@ -28,6 +28,7 @@ struct secret_file {
     struct buf contents;
     int error;        /* the errno value of the last read, or 0 */
     uint64_t version; /* a hash of the contents and error that were last handled; 0 at first */
+    bool was_regular; /* false if the path may have been a pipe, which was removed after its read */
 };
 
 struct secret_files {
@@ -100,9 +101,11 @@ const char *secret_files_why_retained(const struct secret_files *files)
 /* Leaves out an option that is not set, and a pipe, which gives its secret only once. */
 static void add_file(struct secret_files *files, const char *path, apply_cb apply)
 {
-    if (path[0] != '\0' && check_regular(path) != EINVAL) {
+    int error = check_regular(path);
+    if (path[0] != '\0' && error != EINVAL) {
         CHECK(files->count < FILES_MAX);
-        files->each[files->count++] = (struct secret_file){.path = path, .apply = apply};
+        files->each[files->count++] =
+            (struct secret_file){.path = path, .apply = apply, .was_regular = error == 0};
     }
 }
 
@@ -174,8 +177,11 @@ static void apply_if_changed(struct secret_files *files, struct secret_file *fil
         file->error != 0 ? strerror(file->error) : file->apply(files, buf_slice(&file->contents));
     char *why_retained = files->why_retained[file - files->each];
     why_retained[0] = '\0';
-    if (why != NULL) {
+    file->was_regular = file->was_regular || file->error == 0;
+    if (why != NULL && file->was_regular) {
         (void)snprintf(why_retained, WHY_LEN, "%.200s: %s", file->path, why);
+    }
+    if (why != NULL) {
         LOG_EVENT(log, LOG_LEVEL_WARN, "secret_retained", log_text("file", file->path),
                   log_text("why", why));
     } else if (file->version != 0) {

@@ -47,7 +47,7 @@ EVENTS = {
     "init_failed": PASSES,  # `tenure cluster init` fails with it
     "join_answer_unusable": "join_answer_unusable",
     "join_failed": "join_failed",
-    "join_refused": "no_cluster",  # ends the node, unless that waits for its token's file
+    "join_refused": "join_file_awaited",  # ends the node, unless that waits for its token's file
     "join_unanswered": "join_unanswered",
     "join_waits": "join_waits",
     "joining": "join_failed",

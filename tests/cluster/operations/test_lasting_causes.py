@@ -100,6 +100,35 @@ def case_secret_file_emptied(option):
                                     lambda: path.write_text(secret))
 
 
+def case_removed_pipe_is_no_warning():
+    with Cluster(1, ready=False) as cluster:
+        [node] = cluster.nodes
+        secret = pathlib.Path(make_secret(cluster)).read_text()
+        path = pathlib.Path(cluster.folder, "pipe")
+        os.mkfifo(path)
+        configure(node, [node], str(path))
+        node.start()
+        with path.open("w") as pipe:  # the path is gone before the node has read to the end
+            pipe.write(secret)
+            path.unlink()
+        wait_until(lambda: lines_of(node, "secret_retained"), "the node misses the file")
+        wait_for_problems(cluster, node)
+
+
+def case_join_file_is_named():
+    with Cluster(2, ["--voters=1"], ready=False) as cluster:
+        first, second = cluster.nodes
+        path = pathlib.Path(cluster.folder, "token")
+        cluster.found()
+        second.options.append(f"--join-file={path}")
+        second.start()
+        await_finding(cluster, second, "join_file_awaited", str(path), "missing")
+        path.write_text("garbage")
+        await_finding(cluster, second, "join_file_awaited", "begins with tenure-join-")
+        path.write_text(cluster.entrance(first))
+        await_no_finding(cluster, second, "join_file_awaited")
+
+
 @pytest.mark.parametrize("name", ["member", "seniority"])
 def case_unwritten_file_is_retried(name):
     with Cluster(2, ["--voters=1"], ready=False) as cluster:
@@ -136,9 +165,19 @@ def set_own_name(node, address):
     node.names.set({**others, **({node.name: address} if address else {})})
 
 
-def case_debian_hosts_at_bootstrap():
+@pytest.mark.parametrize("has_run", [False, True], ids=["new", "ran_on_loopback"])
+def case_debian_hosts_at_bootstrap(has_run):
+    """The nodes wait, and do not fall back on the address that they had with the defaults."""
     with named_hosts() as cluster:
         secret = make_secret(cluster)
+        for node in cluster.nodes if has_run else ():
+            node.command = lambda join, node=node: [
+                *node.prefix, cluster.program("tenured"), "--data", node.data, "--socket",
+                node.socket_path]
+            node.start()
+            wait_until(lambda node=node: "peers" in os.listdir(node.data), "it saves its address")
+            check(node.stop() == 0, "it stops")
+            del node.command
         for node in cluster.nodes:
             node.advertised = f"{node.name}:{PORT}"
         for node in cluster.nodes:
@@ -146,7 +185,8 @@ def case_debian_hosts_at_bootstrap():
             set_own_name(node, "127.0.1.1")
             node.start()
         for node in cluster.nodes:
-            await_finding(cluster, node, "name_unresolved", "127.0.1.1", "line in /etc/hosts")
+            await_finding(cluster, node, "name_unresolved", "127.0.1.1", "line in /etc/hosts",
+                          "talks to no other")
             said = cluster.cli(node, "doctor")[1]
             check("recover" not in said, f"doctor advises a recovery: {said}")
         for node in cluster.nodes:
