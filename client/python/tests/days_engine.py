@@ -185,6 +185,9 @@ class Backend:
         except ConnectionRefusedError:
             fleet.reasons.note_refusal(target, call)
             raise
+        except ConnectionResetError:
+            fleet.reasons.note_open_stop(target, call)
+            raise
 
     def _begin(self):
         return Call(self.gateway, self.world.now, BUDGET.get(None))

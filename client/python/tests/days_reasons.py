@@ -39,12 +39,17 @@ class Reasons:
         self._considered = {}  # the true reasons, by gateway and box
         self._condemned = collections.defaultdict(set)  # those with which a stop was begun
         self._creates, self._refusals, self._strays = set(), {}, set()
+        self._open_stops = collections.defaultdict(set)  # for each box, who has had no answer
 
     def note_create(self, key, call):
         self._creates.add((key, call.acquire))
 
     def note_refusal(self, box, call):
         self._refusals[call.acquire] = (box, self.engine.away_until)
+
+    def note_open_stop(self, box, call):
+        """The engine may carry this stop out after another pool has taken the sandbox over."""
+        self._open_stops[box].add(call.gateway)
 
     def note_stray_stop(self, box):
         """Without incarnations, a stop that outlasts its marker removes whatever has the id."""
@@ -83,8 +88,9 @@ class Reasons:
         is_death = reason in ("died", "vanished")
         check(level == (logging.WARNING if is_death else logging.INFO), f"{said} at a wrong level")
         check(self.engine.running.get(box.instance.id) is not box, f"{said}, but it still exists")
-        if reason == "vanished" and self.fleet.node.was_restored_since(box.ended_at):
-            self.reports[box].append((gateway, reason))  # a limit that the manual states
+        if reason == "vanished" and (self.fleet.node.was_restored_since(box.ended_at)
+                                     or self._open_stops[box] - {gateway}):
+            self.reports[box].append((gateway, reason))  # two limits that the manual states
             return
         if is_death:
             check(box.end != "stopped" or box in self._strays, f"{said}, but a pool stopped it")
