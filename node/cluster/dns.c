@@ -345,7 +345,8 @@ static void find_itself(struct dns *dns, const struct address *found, unsigned c
         complain_unreachable(dns, &found[0]);
     }
     const char *last = address_book_peers(dns->book)->self_address;
-    if (!known && !dns->found_itself && (count == 0 || may_be_current(dns, last))) {
+    bool is_member = dns->context->view.state != REPLICA_STATE_EMPTY;
+    if (!known && !dns->found_itself && ((is_member && count == 0) || may_be_current(dns, last))) {
         (void)move(dns, last);
     }
 }

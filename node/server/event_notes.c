@@ -49,11 +49,11 @@ static const struct row {
      "port is off, see remote.md or http.md."},
     {NAMES("api_connection_dropped"), CULPRIT_CLIENT, {"why"},
      "The network port has closed a client's connection.",
-     "Look for a client or a probe that connects, and then does not log in or stops reading."},
+     "Look for a client or a probe that fails its TLS handshake, does not log in, or stops reading."},
     {NAMES("redis_connection_dropped"), CULPRIT_CLIENT, {"why"},
      "The Redis port has closed a client's connection.",
-     "Look for a client or a probe that connects, and then does not log in, does not finish its "
-     "command, or stops reading."},
+     "Look for a client or a probe that fails its TLS handshake, does not log in, does not finish "
+     "its command, or stops reading."},
     {NAMES("redis_lua_lost"), CULPRIT_CLIENT, {"why", "budget"},
      "The process that runs the scripts of Redis clients was ended, and a script may have failed.",
      "The node starts a new process by itself. If this recurs, find the script that exceeds the "

@@ -165,8 +165,9 @@ def set_own_name(node, address):
     node.names.set({**others, **({node.name: address} if address else {})})
 
 
-@pytest.mark.parametrize("has_run", [False, True], ids=["new", "ran_on_loopback"])
-def case_debian_hosts_at_bootstrap(has_run):
+@pytest.mark.parametrize("has_run, address", [(False, "127.0.1.1"), (True, "127.0.1.1"),
+                                              (True, None)])
+def case_unusable_name_at_bootstrap(has_run, address):
     """The nodes wait, and do not fall back on the address that they had with the defaults."""
     with named_hosts() as cluster:
         secret = make_secret(cluster)
@@ -182,11 +183,11 @@ def case_debian_hosts_at_bootstrap(has_run):
             node.advertised = f"{node.name}:{PORT}"
         for node in cluster.nodes:
             configure(node, cluster.nodes, secret)
-            set_own_name(node, "127.0.1.1")
+            set_own_name(node, address)
             node.start()
         for node in cluster.nodes:
-            await_finding(cluster, node, "name_unresolved", "127.0.1.1", "line in /etc/hosts",
-                          "talks to no other")
+            await_finding(cluster, node, "name_unresolved", "talks to no other",
+                          *((address, "line in /etc/hosts") if address else ()))
             said = cluster.cli(node, "doctor")[1]
             check("recover" not in said, f"doctor advises a recovery: {said}")
         for node in cluster.nodes:
