@@ -105,8 +105,10 @@ func (a *address) credentials() (*credentials, *Error) {
 		return &credentials{}, nil
 	}
 	file, err := os.ReadFile(a.tokenFile)
-	if err != nil {
+	if os.IsNotExist(err) {
 		return nil, errorf(ErrInvalid, "cannot read token_file: %w; %s", err, tokenFileHint)
+	} else if err != nil {
+		return nil, errorf(ErrInvalid, "cannot read token_file: %w", err)
 	}
 	token, _, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(string(file), "\ufeff")), "\n")
 	if token = strings.TrimSpace(token); token == "" || tokenPattern.FindString(token) != token {

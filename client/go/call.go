@@ -7,6 +7,7 @@ package tenure
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -124,7 +125,7 @@ func (c *Client) giveUp(ctx context.Context, k *call) error {
 	}
 	if k.trouble != nil {
 		e.Status, e.Message = k.trouble.Status, k.trouble.Message
-		if c.isRemote() && !c.hasConnected.Load() && e.Status == "" {
+		if c.isRemote() && !c.hasConnected.Load() && e.Status == "" && !strings.Contains(e.Message, "lookup ") {
 			e.Message += "; " + portHint
 		}
 	} else if e.Err != nil && !k.isUnknown {

@@ -11,9 +11,9 @@ import (
 
 const (
 	tokenFileHint = "`tenure access token` writes a token file"
-	noClusterHint = "join it to a cluster, or run `tenure cluster init` if there is none yet"
+	noClusterHint = "`tenure doctor` on it tells whether it waits for other nodes, or needs a join token or `tenure cluster init`"
 	portHint      = "check that the URL names the port of the nodes' --api, not the one of --listen or --http"
-	trustHint     = "it may be of another cluster, or need another ca_file. Also " + portHint
+	trustHint     = "it may be of another cluster, or need another ca_file, or the token file lacks the root. Also " + portHint
 )
 
 // dialHint returns what to append to the error of a dial, or "".
@@ -21,7 +21,7 @@ func dialHint(network, address string, err error) string {
 	isURL := strings.Contains(address, ":") && !strings.Contains(address, "/") || strings.Contains(address, "?token_file=")
 	switch {
 	case network != "unix" && strings.Contains(err.Error(), "unrecognized name"): // The alert has no public type.
-		return "; it has no certificate: it is a sidecar without --api-tls-cert, or in no cluster yet, so " + noClusterHint
+		return "; it has no certificate: it is a sidecar without --api-tls-cert, or in no cluster yet; " + noClusterHint
 	case network != "unix":
 		return ""
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -33,8 +33,10 @@ struct client_login *client_login_read(const struct url *url, struct client_logi
     struct client_login *login = NULL;
     if (!read_file(url->token_file, &token_text, out_why)) {
         size_t len = strlen(out_why);
-        (void)snprintf(out_why + len, CLIENT_LOGIN_WHY_LEN - len,
-                       "; `tenure access token` writes a token file");
+        if (strstr(out_why, strerror(EACCES)) == NULL) {
+            (void)snprintf(out_why + len, CLIENT_LOGIN_WHY_LEN - len,
+                           "; `tenure access token` writes a token file");
+        }
     } else if (url->ca_file[0] == '\0' || read_file(url->ca_file, &ca_text, out_why)) {
         uint64_t hash = hash64(1, token_text.base, token_text.len);
         hash = ca_text.len > 0 ? hash64(hash, ca_text.base, ca_text.len) : hash;

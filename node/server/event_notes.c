@@ -49,7 +49,7 @@ static const struct row {
      "port is off, see remote.md or http.md."},
     {NAMES("api_connection_dropped"), CULPRIT_CLIENT, {"why"},
      "The network port has closed a client's connection.",
-     "Look for a client or a probe that fails its TLS handshake, does not log in, or stops reading."},
+     "Look for a client that fails its TLS handshake, does not log in, or stops reading."},
     {NAMES("redis_connection_dropped"), CULPRIT_CLIENT, {"why"},
      "The Redis port has closed a client's connection.",
      "Look for a client or a probe that fails its TLS handshake, does not log in, does not finish "

@@ -105,6 +105,8 @@ MISTAKES = {
         r"mount.* directory", NO_SOCKET),
     "a missing token file": Mistake(
         {"token": "{folder}/none.token"}, r"(?i)(?=.*none\.token).*no such file", WRITES_TOKEN),
+    "a token in place of its file": Mistake(
+        {"token": "{secret}"}, r"(?i)token", r"(?i)file|path"),
     "an empty token file": Mistake(
         {"token": "{folder}/empty.token"}, r"(?=.*empty\.token).*(is empty|begin with)",
         WRITES_TOKEN),
@@ -129,11 +131,11 @@ MISTAKES = {
         {"shell": ("--ttl", r"\ds\b"), "go": ("TTL.*30ns", r"time\.Second"),
          "c": "30 ms is valid, and a keeper reports a loss without a message"}),
     "no cluster yet, at the socket": Mistake(
-        {"socket": "{new_socket}"}, r"no cluster|not .*cluster", "`tenure cluster init`",
-        NO_SOCKET),
+        {"socket": "{new_socket}"}, r"no cluster|not .*cluster",
+        "`tenure doctor`.*`tenure cluster init`", NO_SOCKET),
     "no cluster yet, at a port": Mistake(
         {"socket": "tenure://{new_api}?token_file={token}", "url": "https://{new_http}"},
-        r"no cluster", "`tenure cluster init`"),
+        r"no cluster", "`tenure doctor`.*`tenure cluster init`"),
 }
 
 
@@ -180,7 +182,8 @@ def stage():
         os.link(node.socket_path, folder / "mounted.sock")
         node.stop()
         cluster.restart(node)
-        yield {"build": cluster.build, "folder": folder, "api": node.api_address,
+        yield {"secret": (folder / "app.token").read_text().split()[0],
+               "build": cluster.build, "folder": folder, "api": node.api_address,
                "api_port": node.api_port, "http": f"127.0.0.1:{http_port}", "http_port": http_port,
                "peers": node.address, "closed": f"127.0.0.1:{free_port()}",
                "forbidden": forbidden.socket_path, "new_socket": new.socket_path,

@@ -28,8 +28,17 @@ export class Credentials {
   secret() {
     if (this.#path === undefined) throw invalid(TypeError, "the option tokenFile is missing");
     const failure = this.#read();
-    if (failure && !this.#content) throw withHint(asError(failure), FILE_HINT);
+    if (failure && !this.#content) throw this.#explain(asError(failure));
     return this.#content.split(/\s/)[0];
+  }
+
+  // Node's own error quotes the path, and so would show a token that was given in its place.
+  /** @param {NodeJS.ErrnoException} error */
+  #explain(error) {
+    if (/tenure_[\da-f]{64}/i.test(String(this.#path))) {
+      return invalid(TypeError, `the option tokenFile must be a path, not a token; ${FILE_HINT}`);
+    }
+    return withHint(error, error.code === "ENOENT" ? FILE_HINT : undefined);
   }
 
   // Says what is wrong if the file has no token. Such a file has no root either, so the first sign

@@ -64,7 +64,8 @@ export function errorOf(verb, { status, error, outcomes }) {
   return withHint(failure, hintFor(REFUSAL_HINTS, failure));
 }
 
-const NO_CLUSTER = "join it to a cluster, or run `tenure cluster init` if there is none yet";
+const NO_CLUSTER = "`tenure doctor` on it tells whether it waits for other nodes, " +
+  "or needs a join token or `tenure cluster init`";
 const PORT = "check that the URL names the port of a running node's --http, not the one of " +
   "--api or --listen";
 
@@ -78,9 +79,11 @@ const REFUSAL_HINTS = [
 /** @type {[RegExp, string | undefined][]} */
 const DIAL_HINTS = [
   [/unrecognized name/, "the node has no certificate: it is a sidecar without --http-tls-cert, " +
-    `or in no cluster yet, so ${NO_CLUSTER}`],
+    `or in no cluster yet; ${NO_CLUSTER}`],
   [/^a node is not ready|^the proxy/, undefined], // The port has answered in HTTP.
-  [/certificate/, `the node may be of another cluster, or need the option ca. Also ${PORT}`],
+  [/^getaddrinfo /, undefined],
+  [/certificate/, "the node may be of another cluster, or need the option ca, " +
+    `or the token file lacks the root. Also ${PORT}`],
   [/^/, PORT],
 ];
 

@@ -38,7 +38,9 @@ enum tenure_error failure_set(struct tenure_failure *out_failure, enum status st
                               struct slice detail, const struct violation *violation);
 
 #define FAILURE_HINT_NO_CLUSTER                                                                    \
-    "join the node to a cluster, or run `tenure cluster init` if there is none yet"
+    "run `tenure doctor` on the node: it tells whether the node waits for others, or needs a "     \
+    "join "                                                                                        \
+    "token or `tenure cluster init`"
 
 /* Appends a hint to the message. Does nothing if either argument is NULL. */
 void failure_add_hint(struct tenure_failure *failure, const char *hint);

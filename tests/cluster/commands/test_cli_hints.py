@@ -8,6 +8,7 @@ import types
 
 import pytest
 
+from forming import empty
 from harness import Cluster, check, wait_until
 from held_commands import Queues, run
 from node_reports import metric
@@ -123,3 +124,17 @@ def case_denial_that_root_cannot_help():
             wait_until(lambda: wire.ask("SET", "k", "v", "NX", "PX", "60000") == "OK", "a lock")
         code, _, err = cluster.cli(node, "take", "k", "--namespace", "redis:0", "--owner", "me")
         check(code != 0 and "belong to the Redis port" in err and "root" not in err, err)
+
+
+def case_unknown_outcome_keeps_its_warning():
+    """The node returns without its cluster during a wait. Advice on settings would mislead."""
+    with Cluster(1, with_api=True) as cluster:
+        node, url = cluster.nodes[0], cluster.url()
+        cluster.cli(node, "take", "k", "--owner", "a", "--ttl", "60s")
+        command = [cluster.program("tenure"), "claim", "k", "--wait", "4s", "--socket", url]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as waiter:
+            wait_until(lambda: metric(node, "waiting") == 1, "the claim waits")
+            empty(node)
+            node.start()
+            err = waiter.communicate(timeout=30)[1]
+        check("UNKNOWN" in err and "may still have taken effect" in err and "init" not in err, err)

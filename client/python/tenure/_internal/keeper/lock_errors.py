@@ -43,9 +43,9 @@ def timeout_error(keys: list[str], wait_ms: int | None, refusal: Outcome) -> Loc
 
 def unit_hint(ttl_ms: int, cause: str | None) -> str:
     """Returns what to append to the report of a loss, if the TTL was probably meant as seconds."""
-    if ttl_ms >= 1000 or cause not in (None, "paused", "unreachable", "expired"):
+    if ttl_ms >= 200 or cause not in (None, "paused", "unreachable", "expired"):
         return ""
-    return f"; ttl_ms is in milliseconds, so for {ttl_ms} seconds write {ttl_ms * 1000}"
+    return f"; ttl_ms is in milliseconds, so {ttl_ms} seconds would be {ttl_ms * 1000}"
 
 
 async def lost_error(

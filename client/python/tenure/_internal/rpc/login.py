@@ -64,10 +64,12 @@ class TokenFile:
                 text = _Secret(file.read(_FILE_LEN_MAX))
         except OSError as error:
             raise_if_foreign(error)
-            return lack_of_descriptors(error, "cannot read the token file") or self._invalid(
-                f"must be a file that this process can read ({error.strerror}), as "
-                "`tenure access token` writes it"
+            failure = lack_of_descriptors(error, "cannot read the token file") or self._invalid(
+                f"must be a file that this process can read ({error.strerror})"
             )
+            if isinstance(error, FileNotFoundError):
+                failure.args = (f"{failure}; `tenure access token` writes a token file",)
+            return failure
         if (found := _FIRST_LINE.match(text)) is None:
             return self._invalid("must begin with a token, as `tenure access token` writes it")
         roots = _CERTIFICATE.findall(text)
