@@ -88,8 +88,8 @@ class Reasons:
         is_death = reason in ("died", "vanished")
         check(level == (logging.WARNING if is_death else logging.INFO), f"{said} at a wrong level")
         check(self.engine.running.get(box.instance.id) is not box, f"{said}, but it still exists")
-        if reason == "vanished" and (self.fleet.node.was_restored_since(box.ended_at)
-                                     or self._open_stops[box] - {gateway}):
+        was_restored = self.fleet.node.was_restored_since(box.ended_at)
+        if reason == "vanished" and (was_restored or self._open_stops[box] - {gateway}):
             self.reports[box].append((gateway, reason))  # two limits that the manual states
             return
         if is_death:
@@ -97,7 +97,8 @@ class Reasons:
             check(reason != "died" or box.end == "died", f"{said}, but it did not die")
         else:
             check(reason in self._condemned[box], f"{said}, not as {sorted(self._condemned[box])}")
-        check(not self.reports[box], f"{said}, which is its second end")
+        earlier = [one for one, _ in self.reports[box] if one is gateway or not was_restored]
+        check(not earlier, f"{said}, which is its second end")
         self.reports[box].append((gateway, reason))
 
     def check_counts(self):
