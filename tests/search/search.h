@@ -5,7 +5,8 @@
  * It visits states with equal fingerprints once. A search that ends has therefore covered runs of
  * any length, within the bounds of its *row*.
  *
- * Fingerprints have 64 bits. Among ten million states, two collide once in 300,000 searches. */
+ * Fingerprints have 63 bits, since the lowest marks a slot as used. Among ten million states, two
+ * collide about once in 180,000 searches. */
 #ifndef TESTS_SEARCH_SEARCH_H_
 #define TESTS_SEARCH_SEARCH_H_
 
