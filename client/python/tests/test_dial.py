@@ -130,7 +130,7 @@ async def test_a_call_keeps_half_of_its_time_for_a_node_without_a_leader(world):
     assert network.open == ["leaderless"] and 50 <= world.ms <= 50 + LOOK_MS
 
 
-async def test_a_client_that_knows_a_good_node_does_not_settle_for_the_bad_one(world):
+async def test_a_client_that_knows_a_good_node_does_not_fall_back_to_the_bad_one(world):
     def route(_):
         return "leaderless" if 0 < len(network.begun) < 10 else "good"
 

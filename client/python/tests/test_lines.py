@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from tenure import Kind, LockTimeoutError, Permit, aio
-from tenure._internal.rpc import lines, places, slots
+from tenure._internal.rpc import contender, lines, slots
 
 pytestmark = pytest.mark.pure
 
@@ -26,7 +26,7 @@ ASKS = {
 @pytest.fixture
 def network_port(monkeypatch):
     """The lines work as at the network port, which the node in memory lacks."""
-    monkeypatch.setattr(places.Place, "_is_remote", True)
+    monkeypatch.setattr(contender.Contender, "_is_remote", True)
 
 
 @pytest.fixture

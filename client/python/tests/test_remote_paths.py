@@ -20,7 +20,7 @@ from tenure import Client, UnavailableError, aio
 from tenure._internal.rpc.borrowers import Borrowers
 from tenure._internal.rpc.dial import Dial
 from tenure._internal.rpc.nodes import Nodes
-from tenure._internal.rpc.pace import Turn
+from tenure._internal.rpc.pace import DialPermit
 from tenure._internal.rpc.process import process_stamp
 from tenure._internal.rpc.tls import TlsStream
 from test_aio import until
@@ -355,7 +355,7 @@ def test_interrupts_that_skip_all_cleanup_do_not_block_the_queue(served, monkeyp
     kept = []  # as a debugger keeps tracebacks
     with Client(served.url(token_file=served.token), deadline_ms=20_000) as client:
         with monkeypatch.context() as patch:
-            for owner, name in ((Dial, "_start"), (Turn, "end"), (Borrowers, "leave")):
+            for owner, name in ((Dial, "_start"), (DialPermit, "end"), (Borrowers, "leave")):
                 patch.setattr(owner, name, interrupt)
             patch.setattr("tenure._internal.rpc.pace._STOPPED_NS", 0)
             for _ in range(4):

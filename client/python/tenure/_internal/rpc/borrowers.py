@@ -1,9 +1,9 @@
 """Queues the callers that have found no idle connection to the network port.
 
 A handshake costs both sides as much as dozens of calls. So only a few of these callers dial at a
-time, and the others get the connections that come back meanwhile. Callers are served by rank, and
-then in order. Each rank may have one dial of its own, so a renewal never waits for a crowd's.
-A caller that leaves passes its handshakes on to the others of its rank.
+time, and the others get the connections that come back meanwhile. Callers are served by urgency,
+and then in order. Each urgency may have one dial of its own, so a renewal never waits for a
+crowd's. A caller that leaves passes its handshakes on to the others of its urgency.
 
 There is no lock, as in ``slots``. A dial that takes no more steps stops counting, and each queued
 caller looks for room once a second. So an interrupt at any point cannot block the queue.
@@ -30,7 +30,7 @@ _LOOK_NS = 1000 * NS_PER_MS
 _WAKE_NS = 50 * NS_PER_MS
 
 
-class Rank(enum.IntEnum):
+class Urgency(enum.IntEnum):
     """Who needs a connection, the most urgent first."""
 
     BACKGROUND = enum.auto()
@@ -45,8 +45,8 @@ class Rank(enum.IntEnum):
 class Borrower:
     """One caller. ``look`` runs at least once a second. It returns the deadline, and may raise."""
 
-    def __init__(self, rank: Rank, woken: Latch, look: Callable[[], int]) -> None:
-        self.rank = rank
+    def __init__(self, urgency: Urgency, woken: Latch, look: Callable[[], int]) -> None:
+        self.urgency = urgency
         self.woken = woken
         self.look = look
         self.handed: dict[None, Connection] = {}  # Of two threads that ``pop`` it, one gets it.
@@ -65,9 +65,9 @@ class Borrowers:
 
     def __init__(self, pace: Pace) -> None:
         self._pace = pace
-        self._queues: dict[Rank, dict[Borrower, bool]] = {rank: {} for rank in Rank}
+        self._queues: dict[Urgency, dict[Borrower, bool]] = {urgency: {} for urgency in Urgency}
         self._dialing: dict[Borrower, bool] = {}
-        self.handshakes = {rank: Handshakes() for rank in Rank}
+        self.handshakes = {urgency: Handshakes() for urgency in Urgency}
         self._made: list[Connection] = []
         self._next_dial_ns = 0  # of a call that does not wait, once those have plenty
 
@@ -76,7 +76,7 @@ class Borrowers:
     ) -> Connection | TenureError:
         """Returns a connection that has come back, or what ``dial`` returns. The caller must
         ``leave`` in any case."""
-        queue = self._queues[borrower.rank]
+        queue = self._queues[borrower.urgency]
         queue[borrower] = True
         self._admit()
         while borrower in queue:
@@ -101,12 +101,12 @@ class Borrowers:
     def leave(self, borrower: Borrower) -> Connection | None:
         """Returns a connection that was handed to the borrower too late."""
         borrower.has_left = True
-        self._queues[borrower.rank].pop(borrower, None)
+        self._queues[borrower.urgency].pop(borrower, None)
         self._dialing.pop(borrower, None)
         if borrower.woken.is_ours:
             self._admit()
-        heirs = sum(one.rank is borrower.rank for one in self._dialing.copy())
-        self.handshakes[borrower.rank].shrink(heirs + bool(self._queues[borrower.rank]))
+        heirs = sum(one.urgency is borrower.urgency for one in self._dialing.copy())
+        self.handshakes[borrower.urgency].shrink(heirs + bool(self._queues[borrower.urgency]))
         return borrower.handed.pop(None, None)
 
     def hand_over(self, connection: Connection) -> bool:
@@ -129,23 +129,24 @@ class Borrowers:
     def _admit(self) -> None:
         """Wakes the callers that may dial now."""
         at_ns = now_ns()
-        ranks = [one.rank for one in self._dialing.copy() if at_ns < one.stepped_ns + _LOOK_NS]
+        active = [one.urgency for one in self._dialing.copy() if at_ns < one.stepped_ns + _LOOK_NS]
         useful = self._pace.useful_dials()
         width = max(_DIALS_MIN, min(useful, _DIALS_MAX + len(self._made)))
-        for rank, queue in self._queues.items():
-            while (len(ranks) < width or rank not in ranks) and (first := _first(queue)):
-                if Rank.RENEWAL < rank < Rank.WAIT and at_ns < self._next_dial_ns:
+        for urgency, queue in self._queues.items():
+            while (len(active) < width or urgency not in active) and (first := _first(queue)):
+                if Urgency.RENEWAL < urgency < Urgency.WAIT and at_ns < self._next_dial_ns:
                     break
                 if queue.pop(first, False):
                     first.stepped_ns, self._dialing[first] = at_ns, True
                     first.woken.open()
-                    ranks.append(rank)
-                    if rank < Rank.WAIT and self._short_count(ranks) >= max(_PLENTY, 2 * useful):
+                    active.append(urgency)
+                    is_short = urgency < Urgency.WAIT
+                    if is_short and self._short_count(active) >= max(_PLENTY, 2 * useful):
                         self._next_dial_ns = at_ns + _GROWTH_NS
 
-    def _short_count(self, dialing: list[Rank]) -> int:
+    def _short_count(self, dialing: list[Urgency]) -> int:
         """How many connections the calls that do not wait have, or are opening."""
-        return sum(rank < Rank.WAIT for rank in dialing) + sum(map(_comes_back_soon, self._made))
+        return sum(one < Urgency.WAIT for one in dialing) + sum(map(_comes_back_soon, self._made))
 
 
 def _comes_back_soon(connection: Connection) -> bool:

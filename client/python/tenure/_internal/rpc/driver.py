@@ -16,7 +16,7 @@ from typing import Any, Callable, TypeVar
 
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc import sockets
-from tenure._internal.rpc.borrowers import Rank
+from tenure._internal.rpc.borrowers import Urgency
 from tenure._internal.rpc.call import (
     ACQUIRING,
     ANSWER_GRACE_NS,
@@ -186,25 +186,25 @@ class Driver:
         """Waits for a slot, and connects if need be. None: the attempt has failed."""
         call, pool = self._call, self._pool
         if not (self._slot or self._has_own_slot):
-            with Slot(pool.runtime, self._lane, None, call.request.method in RENEWALS) as turn:
-                if not await turn.wait(call.deadline_ns):
+            with Slot(pool.runtime, self._lane, None, call.request.method in RENEWALS) as slot:
+                if not await slot.wait(call.deadline_ns):
                     call.fail(not_submitted())
                     return None
                 self._slot = self._lane.occupy(self)
-        made = self._borrow_idle() or await pool.connect(self._rank(), self._look)
+        made = self._borrow_idle() or await pool.connect(self._urgency(), self._look)
         if isinstance(made, TenureError):
             call.fail(made)
             return None
         self._connection = made
         return made
 
-    def _rank(self) -> Rank:
+    def _urgency(self) -> Urgency:
         request = self._call.request
         if request.method in RENEWALS:
-            return Rank.BACKGROUND if self._is_background else Rank.RENEWAL
+            return Urgency.BACKGROUND if self._is_background else Urgency.RENEWAL
         if request.method in _LANES or self._is_background:
-            return Rank.RELEASE
-        return Rank.WAIT if request.wait_ms or request.method == "watch" else Rank.CALL
+            return Urgency.RELEASE
+        return Urgency.WAIT if request.wait_ms or request.method == "watch" else Urgency.CALL
 
     def _look(self) -> int:
         """Runs while the call waits for a connection. Returns its deadline, which may change."""

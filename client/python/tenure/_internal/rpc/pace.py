@@ -34,7 +34,7 @@ class Pace:
     def __init__(self, nodes: Nodes) -> None:
         self.nodes = nodes
         self.distance = Distance()
-        self.searcher: Turn | None = None
+        self.searcher: DialPermit | None = None
         self.answered_ns = 0
         """When a dial has last been answered."""
         self.failures = 0
@@ -78,13 +78,13 @@ class Pace:
         """A dial has reached a node with a leader."""
         self.answered_ns, self.failures, self.next_search_ns, self._error = now_ns(), 0, 0, None
 
-    def note_failure(self, turn: Turn, attempts: int, error: TenureError | None) -> None:
-        """A dial has reached no node with a leader. It has no ``error`` if it has settled for
+    def note_failure(self, permit: DialPermit, attempts: int, error: TenureError | None) -> None:
+        """A dial has reached no node with a leader. It has no ``error`` if it has fallen back to
         another node, or was interrupted. A lasting error, such as a wrong token, is an answer."""
         if error is not None and not retryable(error):
             return self.note_answer()
         self._error = error or self._error
-        if self.searcher is turn:
+        if self.searcher is permit:
             self.failures += 1
             each_ms = min(2 ** min(self.failures, 5), _PAUSE_MS_PER_ATTEMPT)
             pause_ns = (attempts * each_ms + self.failures) * NS_PER_MS
@@ -93,7 +93,7 @@ class Pace:
             self.failures = 1
 
 
-class Turn:
+class DialPermit:
     """The right of one dial to begin attempts. The dial must call ``step`` as long as it runs."""
 
     def __init__(self, pace: Pace) -> None:

@@ -11,7 +11,7 @@ from collections import OrderedDict, deque
 from functools import partial
 from typing import TYPE_CHECKING, Callable, Sequence, cast
 
-from tenure._internal.rpc.borrowers import Rank
+from tenure._internal.rpc.borrowers import Urgency
 from tenure._internal.rpc.call import Call, not_connected, not_submitted
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pool import Pool
@@ -30,10 +30,10 @@ NODE_IN_FLIGHT_MAX = 1024
 """A node reads no more requests from one connection until it has answered some."""
 
 IN_FLIGHT_MAX = 128
-"""The limit of an event loop. It keeps a turn of the loop short, which renewals depend on."""
+"""The limit of an event loop. It keeps each iteration short, which renewals depend on."""
 
 BATCH_MAX = 32
-"""An event loop writes so many requests without waiting for the end of its turn. The node then
+"""An event loop writes so many requests without waiting for its iteration to end. The node then
 works on them while the loop prepares the next ones."""
 
 _OUTPUT_LEN_MAX = 16 * 1024  # Further calls stay in the queue until the socket has taken this.
@@ -162,7 +162,7 @@ class _Hedge:
 
     async def _send(self, copies: list[Call]) -> None:
         deadline_ns = max(copy.deadline_ns for copy in copies)
-        made = await self._pool.connect(Rank.BACKGROUND, lambda: deadline_ns)
+        made = await self._pool.connect(Urgency.BACKGROUND, lambda: deadline_ns)
         if isinstance(made, TenureError):
             return
         pipeline = Pipeline(self._pool, NODE_IN_FLIGHT_MAX, is_spare=True)
@@ -239,7 +239,7 @@ async def _advance(
         is_hurried = not pool.runtime.is_event_loop and next(iter(queued)).error is None
         idle = pool.take(process_stamp(), is_hurried, is_background=True)
         made = idle or await pool.connect(
-            Rank.BACKGROUND, lambda: min(call.deadline_ns for call in queued)
+            Urgency.BACKGROUND, lambda: min(call.deadline_ns for call in queued)
         )
         if isinstance(made, TenureError):
             return pipeline.close(made)
@@ -257,8 +257,8 @@ async def _advance(
 
 
 class SharedPipeline(Pipeline):
-    """The concurrent calls of one event loop in one lane. It writes the requests of a turn of the
-    loop together.
+    """The concurrent calls of one event loop in one lane. It writes the requests of one iteration
+    of the loop together.
 
     It ends with its last call, so an idle client is bound to no loop. If abandoned calls are left
     by then, their connection is closed, and a local node settles them.
@@ -269,8 +269,8 @@ class SharedPipeline(Pipeline):
         self.loop = cast("asyncio.AbstractEventLoop", pool.runtime.scheduler())
         self.is_retired = False  # New calls must start another pipeline.
         self._lane = lane
-        self._descriptor = -1  # The loop watches it from the end of the first turn.
-        self._is_turn_ending = False
+        self._descriptor = -1  # The loop watches it from the end of the first iteration.
+        self._is_iteration_ending = False
         self._is_blocked = False  # The loop calls ``send`` when the socket has room.
         self._timer: asyncio.TimerHandle | None = None
 
@@ -288,8 +288,8 @@ class SharedPipeline(Pipeline):
         self.add(call)
         if is_earliest:
             self._set_timer()
-        if not self._is_turn_ending:
-            self._end_turn_soon()
+        if not self._is_iteration_ending:
+            self._end_iteration_soon()
         elif len(self.queue) == BATCH_MAX and self._descriptor >= 0:
             self._guard(self.send)
         return ended
@@ -334,7 +334,7 @@ class SharedPipeline(Pipeline):
         if self._lane.waiting or connection.is_spent or connection.is_outdated():
             self.is_retired = True
         if connection.output and not self._is_blocked:
-            self.loop.add_writer(self._descriptor, self._guard, self._end_turn)
+            self.loop.add_writer(self._descriptor, self._guard, self._end_iteration)
         elif self._is_blocked and not connection.output:
             self.loop.remove_writer(self._descriptor)
         self._is_blocked = bool(connection.output)
@@ -369,15 +369,15 @@ class SharedPipeline(Pipeline):
             if self.connection.is_spent:
                 self.is_retired = True
             # The callers that were just woken run first, so their next calls find the pipeline.
-            if not self._is_turn_ending:
-                self._end_turn_soon()
+            if not self._is_iteration_ending:
+                self._end_iteration_soon()
 
-    def _end_turn_soon(self) -> None:
-        self.loop.call_soon(self._guard, self._end_turn)
-        self._is_turn_ending = True
+    def _end_iteration_soon(self) -> None:
+        self.loop.call_soon(self._guard, self._end_iteration)
+        self._is_iteration_ending = True
 
-    def _end_turn(self) -> None:
-        self._is_turn_ending = False
+    def _end_iteration(self) -> None:
+        self._is_iteration_ending = False
         self.send()
         self.close_if_over()
 
@@ -395,4 +395,4 @@ class SharedPipeline(Pipeline):
     def _tick(self) -> None:
         self.expire()
         self._set_timer()
-        self._end_turn()
+        self._end_iteration()

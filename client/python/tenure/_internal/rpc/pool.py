@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
-from tenure._internal.rpc.borrowers import Borrower, Borrowers, Rank
+from tenure._internal.rpc.borrowers import Borrower, Borrowers, Urgency
 from tenure._internal.rpc.call import retryable
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.handshakes import Handshakes
@@ -102,13 +102,13 @@ class Pool:
         """True if a connection that brings a grant is to be set aside for renewals."""
         return bool(self.holders) and not self._spare
 
-    async def connect(self, rank: Rank, look: Callable[[], int]) -> Connection | TenureError:
+    async def connect(self, urgency: Urgency, look: Callable[[], int]) -> Connection | TenureError:
         """A connection for a caller that has found none idle, or why there is none. ``look``
         returns the caller's deadline. It runs at least once a second, and may raise."""
         if self.remote is None:
             return await self._connect_locally(look())
-        remote, stamp, is_background = self.remote, process_stamp(), rank is Rank.BACKGROUND
-        borrower = Borrower(rank, self.runtime.latch(), look)
+        remote, stamp, is_background = self.remote, process_stamp(), urgency is Urgency.BACKGROUND
+        borrower = Borrower(urgency, self.runtime.latch(), look)
 
         def has_idle() -> bool:
             borrower.step()
@@ -127,7 +127,7 @@ class Pool:
         key = (stamp, self.runtime.scheduler())
         borrowers = self._borrowers.setdefault(key, Borrowers(remote.pace))
         try:
-            return await borrowers.serve(borrower, lambda: dial(borrowers.handshakes[rank]))
+            return await borrowers.serve(borrower, lambda: dial(borrowers.handshakes[urgency]))
         finally:
             if (late := borrowers.leave(borrower)) is not None:
                 self.give(late)

@@ -57,7 +57,7 @@ _LIMITS = {
     Lane.BACKGROUND: (8, 256),
 }
 """By what the limit of open files is divided, and the most slots. The lanes use two thirds of the
-descriptors at most. The caps keep a turn of an event loop short, since a renewal needs several."""
+descriptors at most. The caps keep an event loop's iterations short, as a renewal needs several."""
 
 
 def open_files_max() -> int:

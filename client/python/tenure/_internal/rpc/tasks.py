@@ -138,8 +138,8 @@ class Tasks:
     is_event_loop = True
 
     async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
-        # On a busy loop the answer comes within one turn, which costs far less than a callback and
-        # a timer do.
+        # On a busy loop the answer comes within one iteration, which costs far less than a
+        # callback and a timer do.
         await asyncio.sleep(0)
         if is_ready(connected, to_write):
             return

@@ -1,4 +1,4 @@
-"""One waiter's place in a line: what it knows of its ticket, and so when and how it asks next.
+"""One waiter in a line: what it knows of its ticket, and so when and how it asks next.
 
 The front of a line waits at the node, as far as there are slots. The other members poll: each as
 often as its ticket needs, and the first of them more often, on behalf of all.
@@ -29,8 +29,8 @@ _TICKET_MS_MIN, _TICKET_MS_MAX = 2000, 10_000  # The cluster clamps a ticket's T
 _PLACES_MANY = 16  # With more, the waiters arrive faster than the slots for polls can rank them.
 
 
-class Place(Member):
-    """Lasts through all calls of a wait."""
+class Contender(Member):
+    """The member of a line for one wait. It lasts through all calls of that wait."""
 
     _line: Line
     _slot: Slot | None = None
