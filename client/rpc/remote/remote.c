@@ -54,7 +54,7 @@ struct search {
     /* The link that is to be replaced, or NULL. The search ends when that becomes readable, and its
      * result is a spare. */
     const struct remote_link *silent;
-    struct search_turn turn;
+    struct search_waiter waiter;
     bool is_idle;    /* `conn` has carried another call */
     bool is_refused; /* its last result was worse than a connection that the client has */
     int conn;
@@ -352,7 +352,7 @@ static enum status run_search(struct search *search)
     if (search->remote->url.node_count == 0) {
         return search_nodes(search); /* a unix socket needs no handshake */
     }
-    search->turn = (struct search_turn){
+    search->waiter = (struct search_waiter){
         .rank = search->need->rank,
         .takes_idle = search->need->takes_idle,
         .silent_epoch = search->silent != NULL ? search->silent->epoch : 0,
@@ -369,54 +369,54 @@ static void on_search_ended(void *ctx)
     struct search *search = ctx;
     struct remote *remote = search->remote;
     remote_lock(remote);
-    bool is_unused = search->turn.state == SEARCH_TURN_GIVEN && !search->is_idle;
-    search_queue_leave(&remote->queue, &search->turn, io_system()->now(NULL));
+    bool is_unused = search->waiter.state == SEARCH_WAITER_GIVEN && !search->is_idle;
+    search_queue_leave(&remote->queue, &search->waiter, io_system()->now(NULL));
     remote_unlock();
     if (is_unused) {
-        remote_conn_destroy(remote_detach(remote, search->turn.conn));
+        remote_conn_destroy(remote_detach(remote, search->waiter.conn));
     }
 }
 
 /* Waits for a turn, and searches. A caller that finds no node while others wait tries again from
  * its place in the queue: they would overtake it during a pause of its own. One that has refused a
- * node leaves, so that the others may settle for it. */
+ * node leaves, so that the others may fall back to it. */
 static enum status search_in_turn(struct search *search)
 {
     struct remote *remote = search->remote;
-    struct search_turn *turn = &search->turn;
+    struct search_waiter *waiter = &search->waiter;
     const int interrupt_fds[2] = {search->need->cancel_fd,
                                   search->silent != NULL ? search->silent->conn->fd : 0};
     remote_lock(remote);
-    search_queue_join(&remote->queue, turn, io_system()->now(NULL));
+    search_queue_join(&remote->queue, waiter, io_system()->now(NULL));
     remote_unlock();
-    while (search_queue_await(&remote->queue, turn, search->need->deadline_ns, interrupt_fds) ==
-           SEARCH_TURN_SEARCHING) {
+    while (search_queue_await(&remote->queue, waiter, search->need->deadline_ns, interrupt_fds) ==
+           SEARCH_WAITER_SEARCHING) {
         enum status st = search_nodes(search);
         uint64_t now_ns = io_system()->now(NULL);
         remote_lock(remote);
         bool stays = st == STATUS_NOT_CONNECTED && now_ns < search->need->deadline_ns &&
                      !search->is_refused &&
-                     search_queue_has_waiters(&remote->queue, turn->rank.lane);
+                     search_queue_has_waiters(&remote->queue, waiter->rank.lane);
         if (stays) {
-            search_queue_leave(&remote->queue, turn, now_ns);
-            search_queue_join(&remote->queue, turn, now_ns);
+            search_queue_leave(&remote->queue, waiter, now_ns);
+            search_queue_join(&remote->queue, waiter, now_ns);
         }
         remote_unlock();
         if (!stays) {
             return st;
         }
     }
-    if (turn->state == SEARCH_TURN_GIVEN) {
-        search->conn = turn->conn;
+    if (waiter->state == SEARCH_WAITER_GIVEN) {
+        search->conn = waiter->conn;
         search->is_idle = true;
         return STATUS_OK;
     }
     remote_lock(remote);
-    if (turn->state == SEARCH_TURN_OUT && remote->why[0] == '\0') {
+    if (waiter->state == SEARCH_WAITER_OUT && remote->why[0] == '\0') {
         memcpy(remote->why, WHY_QUEUED, sizeof WHY_QUEUED);
     }
     remote_unlock();
-    return turn->state == SEARCH_TURN_ANSWERED ? turn->status : STATUS_DEADLINE;
+    return waiter->state == SEARCH_WAITER_ANSWERED ? waiter->status : STATUS_DEADLINE;
 }
 
 /* Runs a search, or continues the parked one. Of a lane's searches only one may be wide. */
@@ -434,7 +434,7 @@ static enum status search_nodes(struct search *search)
     if (dial == NULL && !refresh_login(remote, &files_hash)) {
         return STATUS_INVALID;
     }
-    dial = dial != NULL ? dial : create_dial(remote, false, search->turn.is_alone);
+    dial = dial != NULL ? dial : create_dial(remote, false, search->waiter.is_alone);
     unsigned dialled = dial_count(dial);
     struct dial_result result;
     const int interrupt_fds[2] = {search->need->cancel_fd, silent != NULL ? silent->conn->fd : 0};
@@ -469,11 +469,11 @@ static enum status search_nodes(struct search *search)
     if (st == STATUS_OK && result.conn->has_leader) {
         report_found(remote, result.conn);
     } else if (st == STATUS_DENIED || st == STATUS_INCOMPATIBLE) {
-        search_queue_note_refusal(&remote->queue, &search->turn, st);
+        search_queue_note_refusal(&remote->queue, &search->waiter, st);
     } else {
         /* A node without a leader still serves stale reads, so its search counts as one dial. */
         unsigned count = st == STATUS_OK ? 1 : dial_count(dial) - dialled;
-        search_queue_note_failure(&remote->queue, &search->turn, count);
+        search_queue_note_failure(&remote->queue, &search->waiter, count);
     }
     if (may_continue) {
         park_dial(remote, &dial);
@@ -484,12 +484,12 @@ static enum status search_nodes(struct search *search)
     return st;
 }
 
-/* Returns true if a call should try again and not settle for `found`, which has no leader, because
- * another of the client's connections has one. A balancer can lead new connections to a node that
- * is cut off, where a write would end UNKNOWN. A call that can be repeated does better to settle,
- * since remote_find_leader() then searches for longer. Any other call does so a second after its
- * first refusal: its own searches are too short to reach a distant node, and each wide one doubles
- * a pause that renewals must wait out too. The caller holds the lock. */
+/* Returns true if a call should try again and not fall back to `found`, which has no leader,
+ * because another of the client's connections has one. A balancer can lead new connections to a
+ * node that is cut off, where a write would end UNKNOWN. A call that can be repeated falls back at
+ * once, since remote_find_leader() then searches for longer. Any other call does so a second after
+ * its first refusal: its own searches are too short to reach a distant node, and each wide one
+ * doubles a pause that renewals must wait out too. The caller holds the lock. */
 static bool has_better_node(const struct search *search, const struct remote_conn *found,
                             uint64_t now_ns)
 {
@@ -497,11 +497,13 @@ static bool has_better_node(const struct search *search, const struct remote_con
     const uint64_t *refused_ns = search->need->refused_ns;
     bool may_refuse =
         refused_ns != NULL && (*refused_ns == 0 || now_ns < *refused_ns + REMOTE_LEADERLESS_NS);
-    return !found->has_leader && may_refuse && remote->led_ns != 0 && remote->leaderless_ns == 0 &&
-           !remote->target_failed &&
-           search->turn.state_ns < remote->led_ns + REMOTE_LEADERLESS_NS &&
-           strcmp(found->node_id, remote->led_node_id) != 0 &&
-           now_ns + REMOTE_LEADERLESS_NS < search->need->deadline_ns;
+    bool has_time_to_retry = now_ns + REMOTE_LEADERLESS_NS < search->need->deadline_ns;
+    bool is_own_node_well = remote->leaderless_ns == 0 && !remote->target_failed;
+    bool has_seen_leader_elsewhere =
+        remote->led_ns != 0 && search->waiter.state_ns < remote->led_ns + REMOTE_LEADERLESS_NS &&
+        strcmp(found->node_id, remote->led_node_id) != 0;
+    return !found->has_leader && may_refuse && has_time_to_retry && is_own_node_well &&
+           has_seen_leader_elsewhere;
 }
 
 /* Enters the result of a search into the table. If another search has found a good node meanwhile,
@@ -514,12 +516,12 @@ static void accept_result(struct search *search, const struct dial_result *resul
     /* A search from before the silence may end before the node has had time to answer a probe. */
     bool leaves_silent = silent != NULL ? remote->epoch == silent->epoch
                                         : remote->epoch == remote->silent_epoch &&
-                                              search->turn.state_ns >= remote->silent_ns;
+                                              search->waiter.state_ns >= remote->silent_ns;
     if (leaves_silent) {
         remote->epoch++; /* behind a load balancer the address stays the same */
     }
-    bool is_overtaken = search->turn.state == SEARCH_TURN_SEARCHING &&
-                        search->turn.state_ns < remote->queue.found_ns &&
+    bool is_overtaken = search->waiter.state == SEARCH_WAITER_SEARCHING &&
+                        search->waiter.state_ns < remote->queue.found_ns &&
                         result->files_hash == remote->login->files_hash;
     if (leaves_silent || !is_overtaken || remote->target_failed || remote->leaderless_ns != 0) {
         adopt_node(remote, result);

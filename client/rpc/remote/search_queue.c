@@ -62,13 +62,13 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
 static uint64_t distance_of(uint64_t ns);
 static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct search_find *find);
 static void note_given(struct search_queue *queue, enum search_lane taker, uint64_t now_ns);
-static struct search_turn *turn_of(struct list *link);
-static void end_wait(struct search_queue *queue, struct search_turn *turn,
-                     enum search_turn_state state);
-static void wake(struct search_turn *turn);
-static bool sleep_until(struct search_turn *turn, uint64_t until_ns, const int interrupt_fds[2],
+static struct search_waiter *waiter_of(struct list *link);
+static void end_wait(struct search_queue *queue, struct search_waiter *waiter,
+                     enum search_waiter_state state);
+static void wake(struct search_waiter *waiter);
+static bool sleep_until(struct search_waiter *waiter, uint64_t until_ns, const int interrupt_fds[2],
                         uint64_t look_ns);
-static bool await_bell(struct search_turn *turn, uint64_t length_ns);
+static bool await_bell(struct search_waiter *waiter, uint64_t length_ns);
 
 void search_queue_init(struct search_queue *queue)
 {
@@ -78,62 +78,63 @@ void search_queue_init(struct search_queue *queue)
     }
 }
 
-void search_queue_join(struct search_queue *queue, struct search_turn *turn, uint64_t now_ns)
+void search_queue_join(struct search_queue *queue, struct search_waiter *waiter, uint64_t now_ns)
 {
-    CHECK(turn->state == SEARCH_TURN_OUT);
-    struct list *waiting = &queue->lanes[turn->rank.lane].waiting;
+    CHECK(waiter->state == SEARCH_WAITER_OUT);
+    struct list *waiting = &queue->lanes[waiter->rank.lane].waiting;
     struct list *before = waiting->prev;
-    while (before != waiting && turn_of(before)->rank.since_ns > turn->rank.since_ns) {
+    while (before != waiting && waiter_of(before)->rank.since_ns > waiter->rank.since_ns) {
         before = before->prev;
     }
-    list_init(&turn->link);
-    list_prepend(before, &turn->link);
+    list_init(&waiter->link);
+    list_prepend(before, &waiter->link);
     queue->waiting_count++;
-    CHECK(sem_init(&turn->bell, 0, 0) == 0);
-    turn->state = SEARCH_TURN_WAITING;
-    turn->state_ns = now_ns;
+    CHECK(sem_init(&waiter->bell, 0, 0) == 0);
+    waiter->state = SEARCH_WAITER_WAITING;
+    waiter->state_ns = now_ns;
     dispatch(queue, now_ns);
 }
 
-enum search_turn_state search_queue_await(struct search_queue *queue, struct search_turn *turn,
-                                          uint64_t deadline_ns, const int interrupt_fds[2])
+enum search_waiter_state search_queue_await(struct search_queue *queue,
+                                            struct search_waiter *waiter, uint64_t deadline_ns,
+                                            const int interrupt_fds[2])
 {
     fork_lock_take(FORK_LOCK_REMOTE);
-    while (turn->state == SEARCH_TURN_WAITING) {
-        bool is_first = queue->lanes[turn->rank.lane].waiting.next == &turn->link;
-        turn->wake_ns = is_first ? turn_due_ns(queue, turn->rank.lane) : UINT64_MAX;
-        uint64_t until_ns = min_u64(turn->wake_ns, deadline_ns);
+    while (waiter->state == SEARCH_WAITER_WAITING) {
+        bool is_first = queue->lanes[waiter->rank.lane].waiting.next == &waiter->link;
+        waiter->wake_ns = is_first ? turn_due_ns(queue, waiter->rank.lane) : UINT64_MAX;
+        uint64_t until_ns = min_u64(waiter->wake_ns, deadline_ns);
         uint64_t look_ns = LOOK_NS_MIN + queue->waiting_count * LOOK_NS_STEP;
         fork_lock_release(FORK_LOCK_REMOTE);
-        bool is_interrupted = sleep_until(turn, until_ns, interrupt_fds, look_ns);
+        bool is_interrupted = sleep_until(waiter, until_ns, interrupt_fds, look_ns);
         fork_lock_take(FORK_LOCK_REMOTE);
-        turn->wake_ns = 0;
+        waiter->wake_ns = 0;
         uint64_t now_ns = io_system()->now(NULL);
         bool gives_up = is_interrupted || now_ns >= deadline_ns;
-        if (gives_up && turn->state != SEARCH_TURN_GIVEN) {
-            search_queue_leave(queue, turn, now_ns);
+        if (gives_up && waiter->state != SEARCH_WAITER_GIVEN) {
+            search_queue_leave(queue, waiter, now_ns);
         } else {
             dispatch(queue, now_ns);
         }
     }
-    enum search_turn_state state = turn->state;
+    enum search_waiter_state state = waiter->state;
     fork_lock_release(FORK_LOCK_REMOTE);
     return state;
 }
 
-void search_queue_leave(struct search_queue *queue, struct search_turn *turn, uint64_t now_ns)
+void search_queue_leave(struct search_queue *queue, struct search_waiter *waiter, uint64_t now_ns)
 {
-    if (turn->state == SEARCH_TURN_WAITING) {
-        list_remove(&turn->link);
+    if (waiter->state == SEARCH_WAITER_WAITING) {
+        list_remove(&waiter->link);
         queue->waiting_count--;
-    } else if (turn->state == SEARCH_TURN_SEARCHING) {
-        CHECK(queue->lanes[turn->rank.lane].running > 0);
-        queue->lanes[turn->rank.lane].running--;
+    } else if (waiter->state == SEARCH_WAITER_SEARCHING) {
+        CHECK(queue->lanes[waiter->rank.lane].running > 0);
+        queue->lanes[waiter->rank.lane].running--;
     }
-    if (turn->state != SEARCH_TURN_OUT) {
-        CHECK(sem_destroy(&turn->bell) == 0);
+    if (waiter->state != SEARCH_WAITER_OUT) {
+        CHECK(sem_destroy(&waiter->bell) == 0);
     }
-    turn->state = SEARCH_TURN_OUT;
+    waiter->state = SEARCH_WAITER_OUT;
     dispatch(queue, now_ns);
 }
 
@@ -148,11 +149,11 @@ bool search_queue_give(struct search_queue *queue, int conn, uint64_t call_ns, u
     for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
         struct search_queue_lane *lane = &queue->lanes[i];
         for (struct list *link = lane->waiting.next; link != &lane->waiting; link = link->next) {
-            struct search_turn *turn = turn_of(link);
-            if (turn->takes_idle) {
-                turn->conn = conn;
-                end_wait(queue, turn, SEARCH_TURN_GIVEN);
-                note_given(queue, turn->rank.lane, now_ns);
+            struct search_waiter *waiter = waiter_of(link);
+            if (waiter->takes_idle) {
+                waiter->conn = conn;
+                end_wait(queue, waiter, SEARCH_WAITER_GIVEN);
+                note_given(queue, waiter->rank.lane, now_ns);
                 dispatch(queue, now_ns);
                 return true;
             }
@@ -180,30 +181,30 @@ void search_queue_note_found(struct search_queue *queue, const struct search_fin
         struct list *after = NULL;
         LIST_FOR_EACH(link, after, &lane->waiting)
         {
-            struct search_turn *turn = turn_of(link);
-            if (turn->silent_epoch != 0 && turn->silent_epoch != find->epoch) {
-                turn->status = STATUS_OK;
-                end_wait(queue, turn, SEARCH_TURN_ANSWERED);
+            struct search_waiter *waiter = waiter_of(link);
+            if (waiter->silent_epoch != 0 && waiter->silent_epoch != find->epoch) {
+                waiter->status = STATUS_OK;
+                end_wait(queue, waiter, SEARCH_WAITER_ANSWERED);
             }
         }
     }
     dispatch(queue, now_ns);
 }
 
-void search_queue_note_failure(struct search_queue *queue, const struct search_turn *turn,
+void search_queue_note_failure(struct search_queue *queue, const struct search_waiter *waiter,
                                unsigned dial_count)
 {
-    if (turn->state_ns < queue->found_ns) {
+    if (waiter->state_ns < queue->found_ns) {
         return; /* another search has done better meanwhile */
     }
-    struct search_queue_lane *lane = &queue->lanes[turn->rank.lane];
+    struct search_queue_lane *lane = &queue->lanes[waiter->rank.lane];
     lane->failed_dials += dial_count;
     uint64_t each_ns = min_u64(lane->failed_dials * DIAL_PAUSE_NS_STEP, DIAL_PAUSE_NS_MAX);
-    uint64_t end_ns = max_u64(lane->paused_ns, turn->state_ns) + dial_count * each_ns;
+    uint64_t end_ns = max_u64(lane->paused_ns, waiter->state_ns) + dial_count * each_ns;
     lane->paused_ns = min_u64(end_ns, lane->begun_ns + PAUSE_NS_MAX);
 }
 
-void search_queue_note_refusal(struct search_queue *queue, const struct search_turn *turn,
+void search_queue_note_refusal(struct search_queue *queue, const struct search_waiter *waiter,
                                enum status status)
 {
     for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
@@ -211,10 +212,10 @@ void search_queue_note_refusal(struct search_queue *queue, const struct search_t
         struct list *after = NULL;
         LIST_FOR_EACH(link, after, &queue->lanes[i].waiting)
         {
-            struct search_turn *other = turn_of(link);
-            if (other->state_ns <= turn->state_ns) {
+            struct search_waiter *other = waiter_of(link);
+            if (other->state_ns <= waiter->state_ns) {
                 other->status = status;
-                end_wait(queue, other, SEARCH_TURN_ANSWERED);
+                end_wait(queue, other, SEARCH_WAITER_ANSWERED);
             }
         }
     }
@@ -232,7 +233,7 @@ static void dispatch(struct search_queue *queue, uint64_t now_ns)
     for (enum search_lane i = 0; i < SEARCH_LANE_COUNT; i++) {
         struct search_queue_lane *lane = &queue->lanes[i];
         while (!list_empty(&lane->waiting)) {
-            struct search_turn *first = turn_of(lane->waiting.next);
+            struct search_waiter *first = waiter_of(lane->waiting.next);
             uint64_t due_ns = turn_due_ns(queue, i);
             if (now_ns < due_ns) {
                 if (first->wake_ns > due_ns) {
@@ -242,7 +243,7 @@ static void dispatch(struct search_queue *queue, uint64_t now_ns)
             }
             first->state_ns = now_ns;
             first->is_alone = lane->running == 0;
-            end_wait(queue, first, SEARCH_TURN_SEARCHING);
+            end_wait(queue, first, SEARCH_WAITER_SEARCHING);
             lane->running++;
             lane->begun_ns = now_ns;
             lane->given_count = 0;
@@ -263,7 +264,7 @@ static uint64_t turn_due_ns(const struct search_queue *queue, enum search_lane l
     if (own->running >= running_max) {
         due_ns = max_u64(due_ns, own->begun_ns + HUNG_NS);
     }
-    if (turn_of(own->waiting.next)->takes_idle && own->given_count < GIVEN_PER_SEARCH &&
+    if (waiter_of(own->waiting.next)->takes_idle && own->given_count < GIVEN_PER_SEARCH &&
         queue->conn_count >= ample_count) {
         due_ns = max_u64(due_ns, own->supplied_ns);
     }
@@ -298,42 +299,45 @@ static uint64_t estimate_round_trip_ns(struct search_queue *queue, const struct 
  * earlier one has waiters. A renewal never relies on idle connections. */
 static void note_given(struct search_queue *queue, enum search_lane taker, uint64_t now_ns)
 {
+    const uint64_t conns_per_circulating = 8; /* one in so many must circulate */
+    const uint64_t calls_ahead_max = 4;       /* how far `supplied_ns` may lead the clock */
     uint64_t call_ns = max_u64(queue->call_ns, queue->round_trip_ns);
-    uint64_t share_ns = 8 * call_ns / max_u64(queue->conn_count, 1);
+    uint64_t share_ns = conns_per_circulating * call_ns / max_u64(queue->conn_count, 1);
     for (enum search_lane i = SEARCH_LANE_CALL; i <= taker; i++) {
         struct search_queue_lane *lane = &queue->lanes[i];
         uint64_t least_ns = i == SEARCH_LANE_WAIT ? HANDSHAKE_NS : 0;
         lane->supplied_ns = max_u64(lane->supplied_ns, now_ns) + max_u64(share_ns, least_ns);
-        lane->supplied_ns = min_u64(lane->supplied_ns, now_ns + 4 * max_u64(call_ns, least_ns));
+        lane->supplied_ns =
+            min_u64(lane->supplied_ns, now_ns + calls_ahead_max * max_u64(call_ns, least_ns));
         lane->given_count++;
     }
 }
 
-static struct search_turn *turn_of(struct list *link)
+static struct search_waiter *waiter_of(struct list *link)
 {
-    return CONTAINER_OF(link, struct search_turn, link);
+    return CONTAINER_OF(link, struct search_waiter, link);
 }
 
-static void end_wait(struct search_queue *queue, struct search_turn *turn,
-                     enum search_turn_state state)
+static void end_wait(struct search_queue *queue, struct search_waiter *waiter,
+                     enum search_waiter_state state)
 {
-    list_remove(&turn->link);
+    list_remove(&waiter->link);
     queue->waiting_count--;
-    turn->state = state;
-    wake(turn);
+    waiter->state = state;
+    wake(waiter);
 }
 
-static void wake(struct search_turn *turn)
+static void wake(struct search_waiter *waiter)
 {
-    if (turn->wake_ns != 0) {
-        turn->wake_ns = 0;
-        CHECK(sem_post(&turn->bell) == 0);
+    if (waiter->wake_ns != 0) {
+        waiter->wake_ns = 0;
+        CHECK(sem_post(&waiter->bell) == 0);
     }
 }
 
 /* Sleeps until the thread is woken, or until `until_ns`. Returns true if one of `interrupt_fds` is
  * readable, at which it looks after each `look_ns`. */
-static bool sleep_until(struct search_turn *turn, uint64_t until_ns, const int interrupt_fds[2],
+static bool sleep_until(struct search_waiter *waiter, uint64_t until_ns, const int interrupt_fds[2],
                         uint64_t look_ns)
 {
     struct pollfd files[2];
@@ -345,7 +349,7 @@ static bool sleep_until(struct search_turn *turn, uint64_t until_ns, const int i
     for (;;) {
         uint64_t left_ns = sub_or_zero_u64(until_ns, io_system()->now(NULL));
         uint64_t length_ns = min_u64(left_ns, looks ? look_ns : NS_PER_S);
-        bool is_woken = await_bell(turn, length_ns);
+        bool is_woken = await_bell(waiter, length_ns);
         bool is_interrupted = looks && poll(files, 2, 0) > 0;
         if (is_woken || is_interrupted || length_ns == left_ns) {
             return is_interrupted;
@@ -354,12 +358,12 @@ static bool sleep_until(struct search_turn *turn, uint64_t until_ns, const int i
 }
 
 /* Returns true if the bell has rung within `length_ns`. A signal also ends the wait. */
-static bool await_bell(struct search_turn *turn, uint64_t length_ns)
+static bool await_bell(struct search_waiter *waiter, uint64_t length_ns)
 {
     struct timespec until;
     CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
     uint64_t ns = (uint64_t)until.tv_nsec + length_ns;
     until.tv_sec += (time_t)(ns / NS_PER_S);
     until.tv_nsec = (long)(ns % NS_PER_S);
-    return sem_clockwait(&turn->bell, CLOCK_MONOTONIC, &until) == 0;
+    return sem_clockwait(&waiter->bell, CLOCK_MONOTONIC, &until) == 0;
 }

@@ -39,21 +39,21 @@ struct search_rank {
 /*   OUT ──► WAITING ──► SEARCHING      search_queue_leave() leads from each state to OUT.
  *              ├──────► GIVEN
  *              └──────► ANSWERED */
-enum search_turn_state {
-    SEARCH_TURN_OUT,
-    SEARCH_TURN_WAITING,
-    SEARCH_TURN_SEARCHING,
-    SEARCH_TURN_GIVEN,    /* the thread owns the idle connection `conn` */
-    SEARCH_TURN_ANSWERED, /* another thread's search has ended with `status` */
+enum search_waiter_state {
+    SEARCH_WAITER_OUT,
+    SEARCH_WAITER_WAITING,
+    SEARCH_WAITER_SEARCHING,
+    SEARCH_WAITER_GIVEN,    /* the thread owns the idle connection `conn` */
+    SEARCH_WAITER_ANSWERED, /* another thread's search has ended with `status` */
 };
 
-/* One thread's place in the queue. The thread sets the first three fields, and zeroes the rest. */
-struct search_turn {
+/* One thread in the queue. It sets the first three fields, and zeroes the rest. */
+struct search_waiter {
     struct search_rank rank;
     bool takes_idle;       /* true if a connection that has carried calls will do */
     uint64_t silent_epoch; /* the epoch of the silent connection that is to be replaced, or 0 */
 
-    enum search_turn_state state;
+    enum search_waiter_state state;
     uint64_t state_ns; /* when the thread began to wait, or to search */
     bool is_alone;     /* no other search of its lane was running when this one began */
     int conn;
@@ -88,16 +88,17 @@ struct search_queue {
 void search_queue_init(struct search_queue *queue);
 
 /* Puts a thread that is OUT into its lane. It may be SEARCHING at once. */
-void search_queue_join(struct search_queue *queue, struct search_turn *turn, uint64_t now_ns);
+void search_queue_join(struct search_queue *queue, struct search_waiter *waiter, uint64_t now_ns);
 
 /* Sleeps while the thread is WAITING, and returns its new state. Returns OUT if `deadline_ns` has
  * passed or one of `interrupt_fds` (0: none) is readable first. This is a cancellation point, so
  * the thread needs a cleanup handler that leaves the queue. */
-enum search_turn_state search_queue_await(struct search_queue *queue, struct search_turn *turn,
-                                          uint64_t deadline_ns, const int interrupt_fds[2]);
+enum search_waiter_state search_queue_await(struct search_queue *queue,
+                                            struct search_waiter *waiter, uint64_t deadline_ns,
+                                            const int interrupt_fds[2]);
 
 /* Ends the thread's wait or its turn. */
-void search_queue_leave(struct search_queue *queue, struct search_turn *turn, uint64_t now_ns);
+void search_queue_leave(struct search_queue *queue, struct search_waiter *waiter, uint64_t now_ns);
 
 bool search_queue_has_waiters(const struct search_queue *queue, enum search_lane lane);
 
@@ -121,13 +122,13 @@ struct search_find {
 void search_queue_note_found(struct search_queue *queue, const struct search_find *find,
                              uint64_t now_ns);
 
-/* Records that the search of `turn` has dialled `dial_count` times and found no leader. */
-void search_queue_note_failure(struct search_queue *queue, const struct search_turn *turn,
+/* Records that the search of `waiter` has dialled `dial_count` times and found no leader. */
+void search_queue_note_failure(struct search_queue *queue, const struct search_waiter *waiter,
                                unsigned dial_count);
 
-/* Records that the search of `turn` has ended with a `status` that any other would get too. The
+/* Records that the search of `waiter` has ended with a `status` that any other would get too. The
  * threads that were waiting when it began are ANSWERED with it. */
-void search_queue_note_refusal(struct search_queue *queue, const struct search_turn *turn,
+void search_queue_note_refusal(struct search_queue *queue, const struct search_waiter *waiter,
                                enum status status);
 
 /* Records that the client's node has failed or is silent. */

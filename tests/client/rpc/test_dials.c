@@ -286,7 +286,7 @@ UNIT_WITH(test_dials__a_connection_with_an_overdue_probe_is_not_reused, set_up, 
 UNIT_WITH(test_dials__a_granted_wait_leaves_its_connection_for_the_release, set_up, tear_down)
 {
     struct remote *remote = bed.client->remote;
-    struct search_turn wait = {.rank.lane = SEARCH_LANE_WAIT, .takes_idle = true};
+    struct search_waiter wait = {.rank.lane = SEARCH_LANE_WAIT, .takes_idle = true};
     remote_lock(remote);
     remote->epoch++; /* as after its first connection */
     remote->queue.lanes[SEARCH_LANE_WAIT].paused_ns = UINT64_MAX;

@@ -14,7 +14,7 @@
 #define NEAR_NS  (NS_PER_MS / 10)
 
 static struct search_queue queue;
-static struct search_turn crowd[CROWD];
+static struct search_waiter crowd[CROWD];
 static uint64_t now_ns;
 
 static int set_up(void **state)
@@ -25,10 +25,10 @@ static int set_up(void **state)
     return 0;
 }
 
-static void join(struct search_turn *turn, enum search_lane lane, uint64_t since_ns)
+static void join(struct search_waiter *waiter, enum search_lane lane, uint64_t since_ns)
 {
-    *turn = (struct search_turn){.rank = {lane, since_ns}, .takes_idle = true};
-    search_queue_join(&queue, turn, now_ns);
+    *waiter = (struct search_waiter){.rank = {lane, since_ns}, .takes_idle = true};
+    search_queue_join(&queue, waiter, now_ns);
 }
 
 static void join_crowd(enum search_lane lane)
@@ -38,7 +38,7 @@ static void join_crowd(enum search_lane lane)
     }
 }
 
-static unsigned count_in(enum search_turn_state wanted)
+static unsigned count_in(enum search_waiter_state wanted)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < CROWD; i++) {
@@ -51,7 +51,7 @@ static unsigned count_in(enum search_turn_state wanted)
 static void pass_ms(uint64_t ms)
 {
     now_ns += ms_to_ns(ms);
-    search_queue_leave(&queue, &(struct search_turn){0}, now_ns);
+    search_queue_leave(&queue, &(struct search_waiter){0}, now_ns);
 }
 
 static void find(uint64_t round_trip_ns, unsigned conn_count)
@@ -66,7 +66,7 @@ static unsigned refuse_for_a_second(unsigned address_count)
     unsigned dial_count = 0;
     for (unsigned ms = 0; ms < 1000; ms++) {
         for (unsigned i = 0; i < CROWD; i++) {
-            if (crowd[i].state == SEARCH_TURN_SEARCHING) {
+            if (crowd[i].state == SEARCH_WAITER_SEARCHING) {
                 dial_count += address_count;
                 search_queue_note_failure(&queue, &crowd[i], address_count);
                 search_queue_leave(&queue, &crowd[i], now_ns);
@@ -81,14 +81,14 @@ static unsigned refuse_for_a_second(unsigned address_count)
 UNIT_WITH(test_search_queue__the_oldest_calls_search_first, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_WAIT);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
-    struct search_turn older;
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
+    struct search_waiter older;
     join(&older, SEARCH_LANE_WAIT, 0);
     search_queue_leave(&queue, &crowd[0], now_ns);
-    assert_int_equal(older.state, SEARCH_TURN_SEARCHING);
-    assert_int_equal(crowd[AT_ONCE].state, SEARCH_TURN_WAITING);
+    assert_int_equal(older.state, SEARCH_WAITER_SEARCHING);
+    assert_int_equal(crowd[AT_ONCE].state, SEARCH_WAITER_WAITING);
     search_queue_leave(&queue, &crowd[1], now_ns);
-    assert_int_equal(crowd[AT_ONCE].state, SEARCH_TURN_SEARCHING);
+    assert_int_equal(crowd[AT_ONCE].state, SEARCH_WAITER_SEARCHING);
 }
 
 UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
@@ -98,7 +98,7 @@ UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
     unsigned second = refuse_for_a_second(3);
     assert_true(first <= 3 * (AT_ONCE + 1) && second >= 9 && second <= 12);
     find(NEAR_NS, 1);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
 }
 
 UNIT_WITH(test_search_queue__more_addresses_mean_longer_pauses, set_up, NULL)
@@ -115,28 +115,28 @@ UNIT_WITH(test_search_queue__a_failure_from_before_an_answer_pauses_nobody, set_
     find(NEAR_NS, 1);
     search_queue_note_failure(&queue, &crowd[0], 3);
     search_queue_leave(&queue, &crowd[0], now_ns);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
 }
 
 UNIT_WITH(test_search_queue__searches_that_hang_let_one_more_begin, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_CALL);
     pass_ms(499);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
     pass_ms(1);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE + 1);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE + 1);
 }
 
 UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up, NULL)
 {
     find(100 * NS_PER_MS, 1);
     join_crowd(SEARCH_LANE_CALL);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 64);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 64);
     search_queue_note_trouble(&queue);
     for (unsigned i = 0; i < 64; i++) {
         search_queue_leave(&queue, &crowd[i], now_ns);
     }
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
 }
 
 UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, NULL)
@@ -144,34 +144,34 @@ UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, 
     join_crowd(SEARCH_LANE_CALL);
     find(NEAR_NS, 1);
     find(100 * NS_PER_MS, 7);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), AT_ONCE);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
     const struct search_find proxied = {
         .epoch = 2, .conn_count = 8, .login_ns = 100 * NS_PER_MS, .path_ns = NEAR_NS};
     search_queue_note_found(&queue, &proxied, now_ns);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 64);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 64);
 }
 
 UNIT_WITH(test_search_queue__no_lane_waits_behind_a_later_one, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_WAIT);
     (void)refuse_for_a_second(3);
-    struct search_turn release;
-    struct search_turn renewal;
+    struct search_waiter release;
+    struct search_waiter renewal;
     join(&release, SEARCH_LANE_CALL, now_ns);
     join(&renewal, SEARCH_LANE_RENEWAL, now_ns);
-    assert_int_equal(release.state, SEARCH_TURN_SEARCHING);
-    assert_int_equal(renewal.state, SEARCH_TURN_SEARCHING);
+    assert_int_equal(release.state, SEARCH_WAITER_SEARCHING);
+    assert_int_equal(renewal.state, SEARCH_WAITER_SEARCHING);
 }
 
 UNIT_WITH(test_search_queue__a_watch_lets_a_renewal_find_a_node_first, set_up, NULL)
 {
-    struct search_turn renewal;
+    struct search_waiter renewal;
     join(&renewal, SEARCH_LANE_RENEWAL, now_ns);
     join(&crowd[0], SEARCH_LANE_WAIT, 0);
     pass_ms(1499);
-    assert_int_equal(crowd[0].state, SEARCH_TURN_WAITING);
+    assert_int_equal(crowd[0].state, SEARCH_WAITER_WAITING);
     pass_ms(1);
-    assert_int_equal(crowd[0].state, SEARCH_TURN_SEARCHING);
+    assert_int_equal(crowd[0].state, SEARCH_WAITER_SEARCHING);
 }
 
 UNIT_WITH(test_search_queue__an_idle_connection_goes_to_the_first_that_can_use_it, set_up, NULL)
@@ -179,13 +179,13 @@ UNIT_WITH(test_search_queue__an_idle_connection_goes_to_the_first_that_can_use_i
     assert_false(search_queue_give(&queue, 7, 0, now_ns));
     join_crowd(SEARCH_LANE_WAIT);
     crowd[AT_ONCE].takes_idle = false;
-    struct search_turn calls[AT_ONCE + 1];
+    struct search_waiter calls[AT_ONCE + 1];
     for (unsigned i = 0; i <= AT_ONCE; i++) {
         join(&calls[i], SEARCH_LANE_CALL, now_ns);
     }
     assert_true(search_queue_give(&queue, 7, 0, now_ns) && search_queue_give(&queue, 8, 0, now_ns));
-    assert_true(calls[AT_ONCE].state == SEARCH_TURN_GIVEN && calls[AT_ONCE].conn == 7);
-    assert_true(crowd[AT_ONCE + 1].state == SEARCH_TURN_GIVEN && crowd[AT_ONCE + 1].conn == 8);
+    assert_true(calls[AT_ONCE].state == SEARCH_WAITER_GIVEN && calls[AT_ONCE].conn == 7);
+    assert_true(crowd[AT_ONCE + 1].state == SEARCH_WAITER_GIVEN && crowd[AT_ONCE + 1].conn == 8);
 }
 
 /* Ends the searches of a crowd with 32 connections, after `count` calls of 100 ms have ended. */
@@ -205,27 +205,27 @@ UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, NULL)
 {
     give_to_crowd(127);
     pass_ms(399);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 0);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 0);
     pass_ms(1);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 8);
 }
 
 UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set_up, NULL)
 {
     give_to_crowd(128);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 1);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 1);
 }
 
 UNIT_WITH(test_search_queue__slow_commits_get_more_connections_and_a_busy_node_none, set_up, NULL)
 {
     search_queue_note_write(&queue, 100 * NS_PER_MS);
     give_to_crowd(100);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 8);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 8);
     search_queue_init(&queue);
     search_queue_note_write(&queue, NS_PER_MS);
     search_queue_note_write(&queue, 100 * NS_PER_MS);
     give_to_crowd(100);
-    assert_int_equal(count_in(SEARCH_TURN_SEARCHING), 0);
+    assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 0);
 }
 
 /* Passes a connection to a crowd of waits after each pause, and counts their new searches. */
@@ -242,7 +242,7 @@ static unsigned count_searches_beside_handovers(uint64_t pause_ms)
         pass_ms(pause_ms);
         assert_true(search_queue_give(&queue, conn, NS_PER_MS, now_ns));
     }
-    return count_in(SEARCH_TURN_SEARCHING);
+    return count_in(SEARCH_WAITER_SEARCHING);
 }
 
 UNIT_WITH(test_search_queue__waits_dial_only_if_their_queue_drains_slowly, set_up, NULL)
@@ -254,17 +254,17 @@ UNIT_WITH(test_search_queue__waits_dial_only_if_their_queue_drains_slowly, set_u
 UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_up, NULL)
 {
     give_to_crowd(127);
-    struct search_turn wait;
+    struct search_waiter wait;
     join(&wait, SEARCH_LANE_WAIT, now_ns);
-    assert_int_equal(wait.state, SEARCH_TURN_SEARCHING);
+    assert_int_equal(wait.state, SEARCH_WAITER_SEARCHING);
 }
 
 UNIT_WITH(test_search_queue__idle_connections_put_off_nobody_who_cannot_use_them, set_up, NULL)
 {
     give_to_crowd(127);
-    struct search_turn turn = {.rank.lane = SEARCH_LANE_CALL};
-    search_queue_join(&queue, &turn, now_ns);
-    assert_int_equal(turn.state, SEARCH_TURN_SEARCHING);
+    struct search_waiter waiter = {.rank.lane = SEARCH_LANE_CALL};
+    search_queue_join(&queue, &waiter, now_ns);
+    assert_int_equal(waiter.state, SEARCH_WAITER_SEARCHING);
 }
 
 UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up, NULL)
@@ -273,36 +273,36 @@ UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up,
     crowd[20].silent_epoch = 1;
     crowd[21].silent_epoch = 2; /* the client has not left this one's node */
     find(NEAR_NS, 1);
-    assert_true(crowd[20].state == SEARCH_TURN_ANSWERED && crowd[20].status == STATUS_OK);
-    assert_int_equal(count_in(SEARCH_TURN_ANSWERED), 1);
+    assert_true(crowd[20].state == SEARCH_WAITER_ANSWERED && crowd[20].status == STATUS_OK);
+    assert_int_equal(count_in(SEARCH_WAITER_ANSWERED), 1);
 }
 
 UNIT_WITH(test_search_queue__a_refusal_counts_for_those_who_came_before_it, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_CALL);
     pass_ms(1);
-    struct search_turn later;
+    struct search_waiter later;
     join(&later, SEARCH_LANE_CALL, now_ns);
     search_queue_note_refusal(&queue, &crowd[0], STATUS_DENIED);
-    assert_int_equal(count_in(SEARCH_TURN_ANSWERED), CROWD - AT_ONCE);
+    assert_int_equal(count_in(SEARCH_WAITER_ANSWERED), CROWD - AT_ONCE);
     assert_int_equal(crowd[AT_ONCE].status, STATUS_DENIED);
-    assert_int_equal(later.state, SEARCH_TURN_WAITING);
+    assert_int_equal(later.state, SEARCH_WAITER_WAITING);
 }
 
 /* Ends its turn as soon as it has one. Returns NULL if it got none. */
 static void *pass_turn_on(void *ctx)
 {
-    enum search_turn_state got = search_queue_await(&queue, ctx, UINT64_MAX, (const int[2]){0});
+    enum search_waiter_state got = search_queue_await(&queue, ctx, UINT64_MAX, (const int[2]){0});
     fork_lock_take(FORK_LOCK_REMOTE);
     search_queue_leave(&queue, ctx, io_system()->now(NULL));
     fork_lock_release(FORK_LOCK_REMOTE);
-    return got == SEARCH_TURN_SEARCHING ? ctx : NULL;
+    return got == SEARCH_WAITER_SEARCHING ? ctx : NULL;
 }
 
-static bool is_asleep(const struct search_turn *turn)
+static bool is_asleep(const struct search_waiter *waiter)
 {
     fork_lock_take(FORK_LOCK_REMOTE);
-    bool asleep = turn->wake_ns != 0 || turn->state != SEARCH_TURN_WAITING;
+    bool asleep = waiter->wake_ns != 0 || waiter->state != SEARCH_WAITER_WAITING;
     fork_lock_release(FORK_LOCK_REMOTE);
     return asleep;
 }

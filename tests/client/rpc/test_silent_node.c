@@ -179,30 +179,30 @@ UNIT_WITH(test_silent_node__a_call_refuses_a_leaderless_node_beside_a_better_one
     assert_int_equal(search_leaderless("second", true), STATUS_NOT_CONNECTED);
 }
 
-UNIT_WITH(test_silent_node__a_call_settles_for_it_if_no_node_has_a_leader, set_up, tear_down)
+UNIT_WITH(test_silent_node__a_call_falls_back_to_it_if_no_node_has_a_leader, set_up, tear_down)
 {
     assert_int_equal(search_leaderless("second", false), STATUS_OK);
 }
 
-UNIT_WITH(test_silent_node__a_call_settles_for_the_node_that_has_had_a_leader, set_up, tear_down)
+UNIT_WITH(test_silent_node__a_call_falls_back_to_the_node_that_has_had_a_leader, set_up, tear_down)
 {
     assert_int_equal(search_leaderless("first", true), STATUS_OK);
 }
 
-UNIT_WITH(test_silent_node__a_call_settles_if_it_can_be_repeated, set_up, tear_down)
+UNIT_WITH(test_silent_node__a_call_falls_back_if_it_can_be_repeated, set_up, tear_down)
 {
     bed.may_repeat = true;
     assert_int_equal(search_leaderless("second", true), STATUS_OK);
 }
 
 /* Its searches need not be wide: a call with three addresses could miss a distant node for ever. */
-UNIT_WITH(test_silent_node__a_call_settles_a_second_after_its_first_refusal, set_up, tear_down)
+UNIT_WITH(test_silent_node__a_call_falls_back_a_second_after_its_first_refusal, set_up, tear_down)
 {
     bed.refused_ns = io_system()->now(NULL) - NS_PER_S;
     assert_int_equal(search_leaderless("second", true), STATUS_OK);
 }
 
-static void *connect_until_settled(void *unused)
+static void *connect_until_fallback(void *unused)
 {
     const struct remote_need need = {.deadline_ns = io_system()->now(NULL) + 60 * NS_PER_S,
                                      .refused_ns = &bed.refused_ns};
@@ -215,12 +215,12 @@ static void *connect_until_settled(void *unused)
 }
 
 /* Each wide search that fails doubles a pause, which a renewal must wait out too. */
-UNIT_WITH(test_silent_node__a_call_settles_before_it_uses_up_the_wide_searches, set_up, tear_down)
+UNIT_WITH(test_silent_node__a_call_falls_back_before_it_uses_up_wide_searches, set_up, tear_down)
 {
     (void)signal(SIGPIPE, SIG_IGN);
     struct remote_link *first = open_link(NULL);
     pthread_t thread;
-    assert_int_equal(pthread_create(&thread, NULL, connect_until_settled, NULL), 0);
+    assert_int_equal(pthread_create(&thread, NULL, connect_until_fallback, NULL), 0);
     while (pthread_tryjoin_np(thread, NULL) != 0) {
         first->conn->heard_ns = io_system()->now(NULL);
         remote_note_leader(bed.remote, first, true);
@@ -232,7 +232,7 @@ UNIT_WITH(test_silent_node__a_call_settles_before_it_uses_up_the_wide_searches, 
             assert_int_equal(close(fd), 0);
         }
     }
-    /* Three fit into that second, and the one that settles may be a fourth. */
+    /* Three fit into that second, and the one that falls back may be a fourth. */
     assert_true(bed.remote->wide_pause_ns <= 4 * NS_PER_S);
 }
 
@@ -244,14 +244,14 @@ static uint64_t search_pause_ns(void)
 }
 
 /* Stale reads need no leader, and would spend their deadlines in a long pause. */
-UNIT_WITH(test_silent_node__a_search_that_settles_pauses_the_next_briefly, set_up, tear_down)
+UNIT_WITH(test_silent_node__a_search_that_falls_back_pauses_the_next_briefly, set_up, tear_down)
 {
     bed.may_repeat = true;
     assert_int_equal(search_leaderless("second", true), STATUS_OK);
     assert_in_range(search_pause_ns(), 1, 5 * NS_PER_MS);
 }
 
-UNIT_WITH(test_silent_node__a_search_that_does_not_settle_pauses_for_each_dial, set_up, tear_down)
+UNIT_WITH(test_silent_node__a_search_without_a_fallback_pauses_for_each_dial, set_up, tear_down)
 {
     assert_int_equal(search_leaderless("second", true), STATUS_NOT_CONNECTED);
     assert_in_range(search_pause_ns(), 10 * NS_PER_MS, NS_PER_S);
