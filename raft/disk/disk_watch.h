@@ -21,7 +21,8 @@ struct disk;
 struct disk_watch;
 
 /* The interval between two scans for lost files in the data directory: DISK_WATCH_BUSY_NS while the
- * log grows, and DISK_WATCH_IDLE_NS while it does not. */
+ * log grows, and DISK_WATCH_IDLE_NS while it does not. The watch polls because inotify misses
+ * renamed parent directories and changes on network file systems. */
 #define DISK_WATCH_BUSY_NS 250000000ull
 #define DISK_WATCH_IDLE_NS 2000000000ull
 

@@ -30,7 +30,8 @@
 
 /* By default, the number of entries between two snapshots grows by its base value for each
  * SNAPSHOT_STRETCH_LEN bytes of the last snapshot, up to SNAPSHOT_STRETCH_MAX times its value.
- * Otherwise small entries would cause a large table to be written each second. */
+ * Otherwise small entries would cause a large table to be written each second. The number does not
+ * grow if `snapshot_entries` or `snapshot_bytes` is set. */
 #define SNAPSHOT_STRETCH_LEN (16u * MIB)
 #define SNAPSHOT_STRETCH_MAX 4u
 
