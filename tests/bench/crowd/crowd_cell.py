@@ -11,7 +11,9 @@ from harness import check
 
 SHAPES = ("distinct", "one_key", "own_keys")
 KEPT = [f"kept-{number}" for number in range(50)]
-FRESH_MS = KEPT_TTL_MS - 4000  # what each kept lock has left, at least, when the fault begins
+# What each kept lock has left, at least, when the fault begins. With much less, no client could
+# keep the lock through the longest outage.
+FRESH_MS = KEPT_TTL_MS - 4000
 GROUP = 10  # waiters that line up together
 LOOK_S = 0.02
 PATIENCE_S = 60
