@@ -13,7 +13,8 @@
 /* The most bytes that are encrypted in one step, which takes about half a millisecond. */
 #define ENCRYPT_LEN_MAX (1u << 20)
 
-/* The time for handshakes in one turn of the event loop. One takes about half of it. */
+/* The time for handshakes in one turn of the event loop. One takes about half of it. The limit lets
+ * a leader send its heartbeats while many nodes dial it at once. */
 #define HANDSHAKES_NS (2 * NS_PER_MS)
 
 struct channel {

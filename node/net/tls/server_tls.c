@@ -249,6 +249,7 @@ static SSL_CTX *create_context(void)
     (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET);
     (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_num_tickets(context, 0);
+    /* Otherwise each idle connection keeps an estimated 30 kB of record buffers. */
     (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
     if (SSL_CTX_get_min_proto_version(context) < TLS1_2_VERSION) {
         CHECK(SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1);
