@@ -16,7 +16,7 @@ from tenure._internal.rpc.connection import Connection
 if TYPE_CHECKING:
     from tenure._internal.rpc.dial import Attempts  # A local client does without it.
 
-_LEADERLESS_MAX = 128
+_LEADERLESS_MAX = 128  # connections to a node without a leader that stay open while callers dial
 
 
 class Handshakes:
