@@ -5,7 +5,7 @@
  * MISMATCH and changes nothing, while a claim that is repeated after a lost reply matches its own
  * marker. A lease that already has an identity also refuses the nonce, and the refusal names its
  * token. The claim is then repeated with that token as `if_token`, which succeeds for one caller
- * only, because the marker gets a new token. */
+ * only, because the marker gets a new token. A client that sends no identity is not excluded. */
 #ifndef CLIENT_KEEPER_TEARDOWN_CLAIM_H_
 #define CLIENT_KEEPER_TEARDOWN_CLAIM_H_
 

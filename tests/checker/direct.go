@@ -245,7 +245,12 @@ func settledBy(h *history) map[*record]*record {
 }
 
 // mustFollow says whether the contract orders r after the UNKNOWN operation u, given that r was sent
-// after u was given up. The client stays the same when its node restarts.
+// after u was given up. The client stays the same when its node restarts. A stale read is
+// never ordered. Otherwise r is ordered in these cases:
+//
+//   - u is remote, and r is any request of the same client but a renewal.
+//   - r reads u's key, and is from the same client or goes to the node that answered UNKNOWN.
+//   - r writes for u's owner in u's namespace, from the same client or through the same node.
 func mustFollow(r, u *record) bool {
 	sameClient := r.Client == u.Client
 	switch {

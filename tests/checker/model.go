@@ -239,6 +239,9 @@ const (
 	guardEither                // the contract leaves it open, or how the lease ended is not known
 )
 
+// guard says how a re-establishment of an absent key must end. The protocol allows both answers
+// after a settle or a purge, after the retention, and for the token of the caller's own expired
+// teardown.
 func (s *state) guard(in *input) guarded {
 	if in.IfToken == nil {
 		return guardOpen

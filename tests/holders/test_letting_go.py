@@ -19,7 +19,15 @@ QUICK = [("socket", "killed"), ("list", "frozen"), ("embedded", "killed")]
 
 
 def endings_of(client, kind):
-    """The ways in which a program can let go of such a hold."""
+    """The ways in which a program can let go of such a hold during the outage.
+
+    releases              It releases at once.
+    releases_lost         It releases after it has learned of the loss.
+    releases_blocked      It releases, and blocks its event loop beyond the deadline.
+    releases_behind_take  Its release times out while a take of the key is failing.
+    walks_away            It learns of the loss, keeps its lock object, and never asks or releases.
+    waits_again           It does the same, but waits for the key again. The old token must go.
+    """
     yield from ("releases", "releases_lost")
     if kind == "turn" or kind == "keeper" and client.name in ("asyncio", "uvloop"):
         yield "releases_blocked"

@@ -1,5 +1,5 @@
 /* Plays the golden traces against the keeper's core, as the Python client's tests do with its own.
- * The arguments are trace files; tests/golden/keeper/README.md has their format. */
+ * Each *.trace file in tests/golden/keeper is one test; the README.md there has their format. */
 #include <glob.h>
 
 #include "tests/unit.h"

@@ -409,8 +409,8 @@ static const struct script to_socket = {
     .is_kept_awake = true,
 };
 
-/* A limit (docs/late-calls.md). The node reads a half-closed connection during its search for
- * hang-ups, and a late call may have joined the backlog since the search has emptied it. */
+/* A limit (docs/protocol.md, "Limits of P13"). The node reads a half-closed connection during its
+ * search for hang-ups, and a late call may have joined the backlog since the search emptied it. */
 static const struct script half_closed = {
     .moves = {{NEXT, CONNECT, AT_REST},
               {OTHER, CONNECT, AT_REST},
