@@ -4,12 +4,14 @@ Without a NAME it runs each step that has not passed for this commit yet. A NAME
 that for the steps below it. The full name of a step, such as `sim/faults`, runs it in any case.
 Logs and results stay in build/check-release/COMMIT. With uncommitted changes no result is kept.
 
+A seeded step begins at a seed that depends on the commit, so each release plays new seeds.
 A step cannot run if the machine lacks what it needs. TENURE_DEERFLOW names a checkout of DeerFlow.
 The last line is `N passed, N failed, N skipped`; the exit code is 0 only if all steps have passed.
 """
 import argparse
 import contextlib
 import dataclasses
+import math
 import os
 import pathlib
 import re
@@ -22,16 +24,24 @@ from collections.abc import Callable, Iterator, Sequence
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 SKIPPED = 77  # the exit code of a command that says it cannot run here
 TAIL_LINES = 40
+# What a seed of each mode of the simulator takes, with the check of its history.
+SECONDS_PER_SEED = {
+    "abandoned": 1.0, "accidents": 2.5, "asserts": 10, "calm": 1.2, "changes": 0.5, "emptied": 1.1,
+    "faults": 1.7, "formation": 0.5, "keeper": 0.00025, "limits": 1.1, "orders": 1.6, "pauses": 1.6,
+    "queues": 1.8, "reads": 2.5, "replay": 2.4, "stops": 0.8, "trouble": 0.5, "unequal": 0.8,
+}
 
 Need = Callable[[], str]  # returns what the machine lacks, or an empty string
 
 
 @dataclasses.dataclass(frozen=True)
 class Step:
-    """`command` is a line of bash, which runs in the root of the checkout. `build` has a preset and
-    its targets, unless the command sets the machine up and builds by itself."""
+    """`command` is a line of bash, which runs in the root of the checkout. `minutes` is about how
+    long it takes on two cores. `build` has a preset and its targets, unless the command sets the
+    machine up and builds by itself."""
 
     name: str
+    minutes: int
     command: str
     needs: Sequence[Need] = ()
     build: Sequence[str] = ()
@@ -60,43 +70,53 @@ def deerflow() -> str:
     return "" if has_checkout else "needs a checkout of DeerFlow in TENURE_DEERFLOW"
 
 
-def simulator_steps() -> Iterator[Step]:
+def first_seed(commit: str) -> int:
+    return 1 + int(commit[:7], 16)
+
+
+def simulator_steps(seed: int) -> Iterator[Step]:
     """Each mode with its long count."""
     text = (ROOT / "tests/sim/CMakeLists.txt").read_text("utf-8")
     for mode, count in re.findall(r"^tenure_case\((\w+) .*LONG (\d+)", text, re.MULTILINE):
-        yield Step(f"sim/{mode}", f"tests/sim/run {mode} {count}", (),
-                   ("release", "sim", "keeper_sim"))
+        yield Step(f"sim/{mode}", math.ceil(int(count) * SECONDS_PER_SEED[mode] / 60),
+                   f"tests/sim/run {mode} {count} {seed}", (), ("release", "sim", "keeper_sim"))
 
 
-def all_steps() -> list[Step]:
+def all_steps(seed: int) -> list[Step]:
     """The benchmarks come last, since they rewrite their page."""
     debug, checkout = ("dev", "all"), '"$TENURE_DEERFLOW"'
     return [
-        Step("all", "scripts/check --all --require engine", (root, engine)),
-        *(Step(f"package/{name}", f"scripts/check --long package/release_{name}", (root,))
-          for name in ("glibcs", "kernel", "service", "twice")),
-        Step("package/dockerfile", "scripts/check --long package/release_dockerfile",
+        Step("all", 160, "scripts/check --all --require engine", (root, engine)),
+        *(Step(f"package/{name}", minutes, f"scripts/check --long package/release_{name}", (root,))
+          for name, minutes in (("glibcs", 5), ("kernel", 5), ("service", 8), ("twice", 10))),
+        Step("package/dockerfile", 10, "scripts/check --long package/release_dockerfile",
              (root, engine)),
-        Step("package/contents", "scripts/check --long package/contents", (root,)),
-        Step("package/debian", "scripts/check --long package/debian", (root, engine)),
-        Step("compat/formats", "tests/strict tests/compat", (root,), debug),
-        Step("compat/releases", "tests/strict tests/compat --rounds long", (root,), debug),
-        Step("python", "tests/python/matrix --tags release", (), debug),
-        *simulator_steps(),
-        Step("searches", "tests/search/run release"),
-        Step("models", "scripts/setup --ci && tests/spin/run release"),
-        Step("disk", "scripts/check --long disk/random"),
-        Step("pool", "tests/strict tests/pool -k case_memory --rounds 10000", (root,), debug),
-        Step("mutants", "tests/mutants/run", (root,), debug),
-        Step("fuzz", "tests/fuzz/run 5"),
-        Step("deerflow/suites", f"tests/deerflow/run {checkout}", (root, deerflow), debug),
-        Step("deerflow/provisioner",
+        Step("package/contents", 3, "scripts/check --long package/contents", (root,)),
+        Step("package/debian", 15, "scripts/check --long package/debian", (root, engine)),
+        Step("compat", 25, f"tests/strict tests/compat --rounds long --seed {seed}", (root,),
+             debug),
+        Step("python", 20, "tests/python/matrix --tags release", (), debug),
+        *simulator_steps(seed),
+        Step("searches", 5, "tests/search/run release"),
+        Step("models", 20, "scripts/setup --ci && tests/spin/run release"),
+        Step("disk", 10, f"tests/disk/run random 20000 {seed}", (), ("sim", "raft_disk_random")),
+        Step("pool/faults", 10,
+             f"tests/strict tests/pool -k case_memory --rounds 10000 --seed {seed}",
+             (root,), debug),
+        Step("pool/search", 10, "scripts/setup && PYTHONPATH=client/python /usr/bin/python3 -B "
+             f"client/python/tests/days.py {seed} 2000"),
+        Step("mutants", 40, "tests/mutants/run", (root,), debug),
+        Step("fuzz", 22, "tests/fuzz/run 2"),
+        Step("deerflow/suites", 30, f"tests/deerflow/run {checkout} --seed {seed}",
+             (root, deerflow), debug),
+        Step("deerflow/provisioner", 3,
              f"tests/strict tests/pool -k provisioner --rounds long --deerflow={checkout}",
              (deerflow,), debug),
-        Step("bench/bounds", "tests/bench/run bounds", (root, engine), debug),
-        Step("bench/crowds", "tests/bench/run crowds", (root,)),
-        Step("bench/page", "tests/bench/run && tests/bench/run outlast && "
-             "tests/bench/run outlast --page", (root,)),
+        Step("bench/bounds", 20, "tests/bench/run bounds", (root, engine), debug),
+        Step("bench/crowds", 15, "tests/bench/run crowds", (root,)),
+        Step("bench/page", 35, "tests/bench/run", (root,)),
+        Step("bench/outlast", 15, "tests/bench/run outlast && tests/bench/run outlast --page",
+             (root,)),
     ]
 
 
@@ -175,7 +195,7 @@ def main(steps: Sequence[Step]) -> int:
     parser = argparse.ArgumentParser(prog="scripts/check --release", description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--list", action="store_true",
-                        help="only print each step's name, result and command")
+                        help="only print each step's name, minutes, result and command")
     parser.add_argument("names", nargs="*", metavar="NAME")
     options = parser.parse_args()
     for name in options.names:
@@ -186,11 +206,14 @@ def main(steps: Sequence[Step]) -> int:
     results = Results()
     if options.list:
         for step in chosen:
-            print(f"{step.name:21} {results.of(step).partition(':')[0]:24} {step.command}")
+            result = results.of(step).partition(":")[0]
+            print(f"{step.name:21} {step.minutes:3} min  {result:24} {step.command}")
+        # Scripts take each line of standard output for a step.
+        print(f"{sum(step.minutes for step in chosen)} minutes in all", file=sys.stderr)
         return 0
     ended = {}
     for step in chosen:
-        print(f"== {step.name}", flush=True)
+        print(f"== {step.name}: {step.command}", flush=True)
         has_passed = results.of(step).startswith("passed") and step.name not in options.names
         ended[step.name] = f"{results.of(step)}, earlier" if has_passed else results.run(step)
         print(f"   {ended[step.name]}", flush=True)
@@ -203,6 +226,6 @@ def main(steps: Sequence[Step]) -> int:
 
 if __name__ == "__main__":
     try:
-        sys.exit(main(all_steps()))
+        sys.exit(main(all_steps(first_seed(git("rev-parse", "HEAD")))))
     except KeyboardInterrupt:
         sys.exit(130)

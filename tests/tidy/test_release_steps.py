@@ -1,6 +1,7 @@
 """`scripts/check --release` in a repository of its own, with steps that only leave a trace."""
 import pathlib
 import re
+import runpy
 import shutil
 import signal
 import subprocess
@@ -10,19 +11,20 @@ import pytest
 
 pytestmark = [pytest.mark.pure, pytest.mark.quick]
 ROOT = pathlib.Path(__file__).parents[2]
+RELEASE = runpy.run_path(ROOT / "scripts/release_steps.py")
 PROGRAM = """
 import os, signal, sys
 from release_steps import Step, main
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
 os.environ["TENURE_BUILD"] = "/of/another/tree"
 sys.exit(main([
-    Step("one", "echo one $TENURE_BUILD >>build/ran"),
-    Step("group/two", "echo two >>build/ran; [ ! -e build/broken ]"),
-    Step("group/three", "[ ! -e build/ctrl-c ] || { kill -INT $PPID; sleep 0.6; }; "
-                        "echo three >>build/ran"),
-    Step("lacking", "echo lacking >>build/ran", [lambda: "needs a moon"]),
-    Step("declining", "echo 'skipped: no sun'; exit 77"),
-    Step("unbuilt", "echo unbuilt >>build/ran", build=("dev", "all")),  # scripts/setup is missing
+    Step("one", 1, "echo one $TENURE_BUILD >>build/ran"),
+    Step("group/two", 1, "echo two >>build/ran; [ ! -e build/broken ]"),
+    Step("group/three", 1, "[ ! -e build/ctrl-c ] || { kill -INT $PPID; sleep 0.6; }; "
+                           "echo three >>build/ran"),
+    Step("lacking", 1, "echo lacking >>build/ran", [lambda: "needs a moon"]),
+    Step("declining", 1, "echo 'skipped: no sun'; exit 77"),
+    Step("unbuilt", 1, "echo unbuilt >>build/ran", build=("dev", "all")),  # it has no setup
 ]))
 """
 
@@ -98,17 +100,29 @@ def test_a_list_or_an_unknown_name_runs_nothing(checkout):
     assert checkout.run("one", "gro") == (2, [])
     checkout.run("one")
     assert checkout.run("--list") == (0, [])
-    assert [line.split()[:2] for line in checkout.lines[:2]] == [["one", "passed"],
-                                                                 ["group/two", "not"]]
+    assert [line.split()[:4] for line in checkout.lines[:2]] == [["one", "1", "min", "passed"],
+                                                                 ["group/two", "1", "min", "not"]]
+    assert len(checkout.lines) == 6
 
 
 def test_each_long_case_of_the_packages_and_mode_of_the_simulator_is_a_step():
-    program = "import release_steps as it; print(*(step.command for step in it.all_steps()))"
-    commands = subprocess.check_output([sys.executable, "-B", "-c", program], text=True,
-                                       cwd=ROOT / "scripts")
+    commands = " ".join(step.command for step in RELEASE["all_steps"](1))
     cases = re.findall(r"long_only\n(?:@.*\n)*def case_(\w+)",
                        "".join(path.read_text("utf-8") for path in ROOT.glob("tests/package/*.py")))
     modes = re.findall(r"^#     ([a-z]+)  ", (ROOT / "tests/sim/run").read_text("utf-8"), re.M)
     wanted = [*(f"package/{case}" for case in cases),
               *(f"tests/sim/run {mode} " for mode in modes if mode != "modes")]
     assert cases and modes and [text for text in wanted if text not in commands] == []
+
+
+def test_a_release_fits_a_working_day():
+    minutes = {step.name: step.minutes for step in RELEASE["all_steps"](1)}
+    assert sum(minutes.values()) <= 600
+    assert [name for name in minutes if minutes[name] > 45] == ["all"]
+
+
+def test_seeded_steps_begin_at_a_seed_of_the_commit():
+    seeds = [RELEASE["first_seed"](digit * 40) for digit in "0f"]
+    assert 0 < seeds[0] < seeds[1]
+    seeded = {step.name for step in RELEASE["all_steps"](seeds[1]) if str(seeds[1]) in step.command}
+    assert {"compat", "disk", "pool/faults", "pool/search", "sim/faults", "sim/keeper"} <= seeded
