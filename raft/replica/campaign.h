@@ -31,7 +31,11 @@ void campaign_begin(struct campaign *campaign, uint64_t delay_ns, uint64_t lengt
  * it, or will deliver it later. */
 bool campaign_admits(struct campaign *campaign, const struct raft_message *message);
 
-/* Returns true if this request may leave before the term and the vote are on disk. */
+/* Returns true if this request may leave before the term and the vote are on disk. docs/design.md
+ * says why that is safe. Its argument needs one more step: a leader that truncates this node's log
+ * after the request has a term at least as high as each truncated entry's. So that leader has, and
+ * keeps, all the committed ones. `tests/sim/run accidents 200` crashes candidates between the
+ * request and the sync, and finds the mutant votes_counted_before_sync. */
 bool campaign_sends_early(const struct campaign *campaign, const struct raft_request_vote *request);
 
 /* Returns true while the election timer must not run. That is so while the election in which this

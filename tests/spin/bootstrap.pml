@@ -12,7 +12,10 @@
  *
  * Raft is not modelled. A cluster counts as granting as soon as it could have elected a leader, and
  * from then on permanently. That covers every later change of its voters, such as the replacement
- * of an emptied node. */
+ * of an emptied node.
+ *
+ * ONE_CLUSTER holds only while a cluster that has granted keeps a listed member. The model omits
+ * differing --join lists, restores and the check for a rival cluster. */
 #include "rules.pml"
 
 hidden byte ONE_CLUSTER;   /* At most one cluster ever grants. */

@@ -25,6 +25,10 @@
  *   - A read is a rule about each state. The rounds and tickets of read_index.h are left out.
  *   - One log is damaged, once, and never beside a snapshot. The cut removes no promotion unless
  *     CUTS_PROMOTIONS is set. A report arrives at once or never, unless LATE_REPORTS is set.
+ *   - No node is recovered, and no disk is rolled back.
+ *
+ * The searches that hold with a damaged log start from three voters, and keep at least two. If a
+ * third voter is added around a crash, the model loses an entry (the search promotion-missed).
  *
  * "Rule 1" to "rule 3" are the departures from Raft in docs/design.md. */
 #include "rules.pml"

@@ -14,7 +14,10 @@
  *
  * Every time is stored as a distance: a cluster time from the state machine's clock, and a local
  * time from the present. So the states are finite, and a search covers runs of any length, with any
- * number of leaders, pauses and calls. */
+ * number of leaders, pauses and calls.
+ *
+ * The model's times are a few milliseconds, and its margin for drift is 25 %. It omits `ms_left`,
+ * reads, permits and restores. */
 #include "rules.pml"
 
 hidden byte ONE_HOLDER, OWN_STAMP, UNREACHED;

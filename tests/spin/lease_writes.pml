@@ -22,7 +22,8 @@
  * The model allows less than the code in these ways. Alice lets go when she sends a release, and no
  * release of her lease is refused; the keeper lets go at its end, and not after a stale token. A
  * settle can take every new grant back, also a re-established one. There is one live origin, the
- * node does not restart, a hang-up is noticed at once, and no call waits. */
+ * node does not restart, a hang-up is noticed at once, and no call waits. The model omits reads and
+ * teardowns, and does not show that an undelivered grant is taken back. */
 #include "rules.pml"
 
 hidden byte ONE_HOLDER, UNREACHED;
