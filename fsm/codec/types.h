@@ -124,7 +124,8 @@ static inline uint64_t ticket_ttl_ms(uint64_t lease_ttl_ms)
 #define REPLACE_AFTER_MS_MAX 86400000ull
 
 /* The id of an ephemeral node begins with eight hexadecimal e's. So its certificate, the Raft
- * configuration and every link say what it is, and no list of such nodes has to be kept. */
+ * configuration and every link say what it is, and no list of such nodes has to be kept. One
+ * ordinary key in 2^32 gives such an id by chance, and its node would count as ephemeral. */
 #define NODE_ID_EPHEMERAL 0xeeeeeeeeull
 
 static inline bool node_id_is_ephemeral(uint64_t node_id)

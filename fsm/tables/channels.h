@@ -4,6 +4,9 @@
  * closes that channel, and the state machine then refuses the write if it still arrives. Open
  * channels are not stored.
  *
+ * A channel belongs to a request and not to a connection, so replacing a channel costs no round
+ * trip on each connection.
+ *
  * Old records must be forgotten, but a node that was frozen can submit a write of any age. So a
  * channel carries the cluster time at which it was opened, and every channel that is as old as a
  * forgotten one counts as closed. Its client, if it is still there, opens a new one. */

@@ -22,6 +22,9 @@
  * they end. The command must then *wait*, unless it renews a live lease. That could lapse while the
  * callers contend, so such a command is made plain too.
  *
+ * The gate cannot refuse a single key, because a resent command gets the result of its first
+ * attempt and must have the same keys.
+ *
  * A newer lease hides nothing if it *continues* the older one: at each grant since, the table
  * showed nothing that forbade the re-establishment. Every node learns that from the changes that it
  * applies, and remembers it for the latest tokens. Forgetting one makes a command plain, and never

@@ -3,6 +3,10 @@
  * than its own. To demand the newest version instead would stop all writes of distant nodes during
  * a series of changes.
  *
+ * If the leader returns a write of which an earlier attempt may have been executed, the node sends
+ * a command without effect under the same sequence number. The result tells the node whether to
+ * answer DENIED.
+ *
  * Callers fall into groups: those with a token by the hash of its principal, and all others into
  * one. A collision only makes a node send a command again. The numbers of the groups are part of
  * the FORWARD frame. Pure. */

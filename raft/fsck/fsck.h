@@ -35,7 +35,8 @@ struct disk_detail {
 };
 
 /* The largest single write to the log, in bytes: the most that a follower may be sent at once (64
- * entries of 64 KiB), with headers, rounded up to blocks. */
+ * entries of 64 KiB), with headers, rounded up to blocks. A leader that has more waiting for its
+ * disk writes the entries in pieces, and each piece is durable before the next begins. */
 #define DISK_WRITE_LEN_MAX (4u * 1024u * 1024u + 64u * 1024u)
 
 struct fsck_options {

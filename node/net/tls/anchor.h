@@ -5,6 +5,9 @@
  * have the anchor's secret key, and on request present their own certificate signed by the anchor.
  * So neither the token nor a snapshot is enough to impersonate the cluster.
  *
+ * A shared secret in the token would let a sidecar pose as the cluster, and a chain of CAs would
+ * grow with each rotation.
+ *
  * Keys are Ed25519. The secret key is derived from a CA's key, which cannot be recovered from
  * it. */
 #ifndef NODE_NET_TLS_ANCHOR_H_

@@ -4,6 +4,8 @@
  * and standby can sign with it, no spare can, and it survives a CA rotation whenever the anchor
  * does. The key is P-256, because many TLS clients do not accept the anchor's Ed25519.
  *
+ * A root may sign no CA, so an old root cannot vouch for the root that replaces it.
+ *
  * The root and its certificates are valid at all dates. A node that has such a certificate also has
  * the root's key and could sign any dates, so an expiry would protect nothing, and would lock out
  * clients whenever a clock is wrong. */
