@@ -1,5 +1,6 @@
 /* The renewer thread. In each pass it renews the leases that are due, and releases grants that
  * arrived too late. A pass has one call for each namespace and TTL, and all are in flight together.
+ * A call carries only one TTL, because a TTL for each key would need a new log format.
  *
  * For a call of 10,000 leases, the work on the lease set before and after takes milliseconds. It is
  * done in slices, and other threads get the lock in between, so that neither a loss event nor

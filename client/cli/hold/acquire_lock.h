@@ -4,6 +4,8 @@
  * processes apart. Each checks that the key is free and claims it while it holds this lock: a short
  * lease on the same key in the namespace `tenure.hold`, under an owner that no other process has.
  * The key's own lease stays an ordinary one, and a node of any release can serve the lock.
+ * A random identity in the claim would also keep the processes apart, but a lease has only one
+ * identity, and `--identity` leaves that to the user.
  *
  * A process that waits in the fair queue cannot lock out other owners for that long. Its lock
  * stands for the key and its own owner name, and it keeps that lock until it ends. The others take

@@ -52,6 +52,7 @@ export class Pool {
   }
 
   // The quickest answer so far. Silence for that long is distance, and no sign of a failure.
+  // This is 0 before the first answer, so a client on a slow link then probes needlessly.
   get roundTripMs() {
     return this.#quickestMs < Infinity ? this.#quickestMs : 0;
   }

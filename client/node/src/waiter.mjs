@@ -17,7 +17,9 @@ const TURNS_AHEAD = 4; // a waiter goes to a node so early that it is there when
 // their tickets alive. Each poll is a write, so only the first of a line polls often.
 //
 // A waiter is lapsed when its ticket may have expired. The lapsed waiters of a line poll one after
-// another, so that their new tickets have the order of the old ones.
+// another, so that their new tickets have the order of the old ones. A request that an outage has
+// delayed may still arrive out of turn. If its caller has finished by then, the client gives the
+// resulting ticket or lease back.
 export class Waiter {
   #lines; #slots; #session; #permits; #ttlMs; #ticketMs; #until;
   #width; // how many of the line the cluster may admit at once, up to POLLS_MAX

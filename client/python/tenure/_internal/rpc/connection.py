@@ -1,7 +1,8 @@
 """One connection to a node. It writes the requests of its calls, and hands each call its reply.
 
 Only ``wait`` waits. The socket is non-blocking, because a timeout on it would cost two more system
-calls for each operation, and each of those hands the GIL to another thread.
+calls for each operation, and each of those hands the GIL to another thread. ``SO_RCVTIMEO`` is no
+alternative, because its timeout restarts after each signal.
 
 A signal handler may raise whenever a function is entered or has returned. So bytes go from the
 socket to the reader in one step, and stay there until their call has its result. After an

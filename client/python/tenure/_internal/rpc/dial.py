@@ -248,7 +248,9 @@ class Dial:
                 return made  # Every other node would deny the token too, and count a wrong secret.
             if isinstance(made, TenureError):
                 self._failures.append((pending.address.host, made))
-                if now_ns() - pending.begun_ns >= SILENCE_NS:  # A balancer gives up on a dead node.
+                # A dial that is silent and then fails suggests a balancer that has given up on a
+                # dead node. Recording a failure makes the search dial again sooner.
+                if now_ns() - pending.begun_ns >= SILENCE_NS:
                     self._nodes.failed_ns = now_ns()
             elif made[1].leaderless_ns and made[1] is not chosen:
                 self._leaderless[attempt] = made

@@ -14,6 +14,8 @@ The front of a line waits at the node. It has the first sure members, and the do
 them. So it has the oldest ticket, whatever has become of the doubtful ones. Without tickets the
 front is the whole line: such a waiter has a place only at the node, and others would overtake it.
 
+Joining a long line costs one extra write, and the line itself costs one write a second.
+
 There is no lock, as in ``slots``. A race can only make a waiter ask once more, or a second late.
 """
 
