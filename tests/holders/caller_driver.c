@@ -1,4 +1,4 @@
-/* The C library's callers that give up; README.md has the protocol. The argument is an address.
+/* The C library's callers that give up; see callers_bed.py. The argument is an address.
  * With the arguments of tenured instead, the program embeds that node and calls it in process. */
 #include <pthread.h>
 #include <stdio.h>

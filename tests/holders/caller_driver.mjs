@@ -1,4 +1,4 @@
-// The Node.js client's callers that give up; README.md has the protocol.
+// The Node.js client's callers that give up; callers_bed.py has the protocol.
 // Arguments: the path of tenure.mjs, the token file, and the URLs.
 import { createServer } from "node:net";
 import { createInterface } from "node:readline";

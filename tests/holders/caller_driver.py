@@ -1,6 +1,6 @@
 """The callers that give up, in Python: `caller_driver.py FLAVOUR ARGUMENT...`.
 
-README.md has the protocol. Each class is one caller. Its `obey` returns whether the reply says that
+See callers_bed.py. Each class is one caller. Its `obey` returns whether the reply says that
 the caller holds the key, or else the word for a call without a reply.
 """
 import asyncio

@@ -1,5 +1,17 @@
 """What the callers that give up run on: three voters on loopback, the drivers of one path, and the
-faults. The victim is the node of the callers that have only one."""
+faults. The victim is the node of the callers that have only one.
+
+A driver listens on the Unix socket $CALLERS_SOCKET. Each connection is one caller, which executes
+lines of the form `VERB KEY TTL_MS DEADLINE_MS CANCEL_US` in order. A 0 means none. VERB is:
+
+    claim, renew, renew_all, release, owner   Makes that call, with KEY as the owner's name too.
+    keep, unkeep                              Claims or releases through a keeper.
+    lock, unlock                              Releases the last lock. `lock` then acquires another.
+    holds                                     Asks the keeper or lock whether it holds KEY.
+
+The caller answers `yes` or `no` for whether it holds KEY; after a release, either will do. If the
+call got no reply, the caller answers `unknown`, `cancelled` or `failed`.
+"""
 import contextlib
 import math
 import os

@@ -2,7 +2,19 @@
  * compared with it. Reads requests from stdin, answers each with one line on stdout, see README.md.
  *
  * Every entry goes through entry_encode and entry_decode on its way, and every result through
- * result_decode, so that what is compared is what a cluster would store and send. */
+ * result_decode, so that what is compared is what a cluster would store and send.
+ *
+ * Most fields of a command have the protocol's names. These do not:
+ *
+ *   o, s               the origin, and the command's sequence number
+ *   c                  the sequence number up to which the origin has confirmed its answers
+ *   k                  a key; `t`, `m` and `i` after it are that key's if_token, meta and identity
+ *   p                  a permit, as KEY,WEIGHT,LIMIT,EXCLUSIVE
+ *   ttl, version       ttl_ms and set_version
+ *   grace              adopt together with grace_ms
+ *   seen, seen_place   the position of the caller's last reply
+ *
+ * A result begins with the status, the kind of command, the index, the place and the clock. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -4,6 +4,26 @@ settling, set versions, marks, tombstones, grace, limits, restore and recovery.
 Written from the contract alone (docs/protocol.md), never from fsm/. Where the contract leaves a
 number open, the model takes the state machine's and checks what is promised about it: tokens, set
 versions and origins only have to be new and to grow. Everything else must be equal.
+
+Where the contract is silent, the model and the state machine agree on these rules:
+
+- A re-establishment with `if_token` is refused if the key's last lease had that token or a later
+  one, and was released or belonged to another owner.
+- Tombstones, purges and silent origins are forgotten as soon as they exceed their retention, even
+  if they are still stored. Raising the retention later brings nothing back.
+- If there are too many tombstones or origins, the oldest are forgotten only when they are removed.
+  The comment above `covered` gives the order of removal.
+- `renew_all` may answer `list_again` before an owner has too many departures, but only in three
+  cases: the owner held nothing in between, the tombstones' retention has passed, or the departures
+  of all owners exceed the limit of tombstones.
+- A lowered limit of departures applies from the next `renew_all`.
+- Ended leases are removed before a limit on leases, permits or tickets refuses a request. HELD and
+  FULL take precedence over that refusal.
+- A repeated settle gets the first answer again, and takes nothing back.
+- A restore forgets every origin.
+
+queue_model.py has the rules for permits and tickets. Set versions here lack the offset that the
+leader adds (node/dispatch/set_versions.h).
 """
 
 OWN, DEL = "own", "del"

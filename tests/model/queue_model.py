@@ -2,6 +2,13 @@
 
 Nothing is summed up here: each decision counts the live leases and tickets again. An expired ticket
 is dropped by comparison alone, however slowly the state machine removes it.
+
+Where the contract is silent, the model and the state machine agree on these rules:
+
+- A request removes the ended leases from each key that it checks, oldest permit first.
+- A new permit writes a tombstone on its key, as if its lease had held and released that key. If the
+  key already has a tombstone, that tombstone keeps its time.
+- A ticket from before the first command of format 6 never causes OVERTAKEN.
 """
 from collections import namedtuple
 

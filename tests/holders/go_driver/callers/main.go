@@ -1,4 +1,4 @@
-// The Go client's callers that give up. ../../README.md has the protocol.
+// The Go client's callers that give up. ../../callers_bed.py has the protocol.
 package main
 
 import (
