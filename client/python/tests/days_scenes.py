@@ -71,4 +71,5 @@ ALWAYS = {
     "capacity": ("A STOP 374bb #1", Fault("outage", 1)),
     "reap_and_later_turns": ("A list turn/a1d30 #1", Fault("pause", 35)),
     "paused_turn": ("B STOP a1d30 #1", Fault("late", 8)),
+    "rollout": ("B hears #4", Fault("late", 15)),
 }
