@@ -17,7 +17,7 @@ BACKGROUND_JOB = 'defined(fork) or die "cannot fork: $!"'
 
 @pytest.mark.engine
 @pytest.mark.parametrize("last_step, cause", [
-    ('print "goodbye\\n"; exit 42', "exit code 42; its last lines:\ngoodbye"),
+    ('print "goodbye\\n"; exit 42', r"exit code 42; its last lines:\ngoodbye"),
     ('push(@all, "x" x (1 << 20)) for 1 .. 256', "exit code 137 (out of memory)"),
 ], ids=["exit", "memory"])
 def case_a_warm_container_dies_with_a_warning_that_has_the_cause(last_step, cause):

@@ -54,7 +54,9 @@ def variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
         (folder / "uv").mkdir()
         (folder / "uv/uv.toml").write_text(
             f'no-index = true\nfind-links = ["http://127.0.0.1:{server.server_port}/"]\n')
-        yield {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        # Newer versions of uv build no environment on the Python of another, so they need its base.
+        python = Path(sys.executable)
+        yield {"PATH": f"{python.parent}:{python.resolve().parent}:{os.environ['PATH']}",
                "XDG_CONFIG_HOME": str(folder), "UV_CACHE_DIR": str(folder / "cache"),
                "PYTHONPYCACHEPREFIX": sys.pycache_prefix or ""}
         server.shutdown()
