@@ -61,15 +61,15 @@ def case_metrics():
         node = cluster.nodes[0]
         with node.api() as api:
             for number in range(5):
-                api.take(f"secret{number}", owner="secret", ns="secret", ttl_ms=600000)
-            api.claim("secret0", owner="secret", ns="secret", ttl_ms=600000, destroy=True)
-            api.call("take", key="secret0", owner="b", ns="secret", ttl_ms=1000, wait_ms=20)
+                api.take(f"payroll{number}", owner="payroll", ns="payroll", ttl_ms=600000)
+            api.claim("payroll0", owner="payroll", ns="payroll", ttl_ms=600000, destroy=True)
+            api.call("take", key="payroll0", owner="b", ns="payroll", ttl_ms=1000, wait_ms=20)
         host, port = node.status()["redis_address"].split(":")
         with socket.create_connection((host, int(port)), 30) as redis:
-            redis.sendall(b"GET secret\r\n")
+            redis.sendall(b"GET payroll\r\n")
             redis.recv(256)
         pages = [get(address_of(node), path)[1] for path in ("/metrics", "/readyz", "/livez")]
-        check("secret" not in "".join(pages), "a key, owner or namespace is shown")
+        check("payroll" not in "".join(pages), "a key, owner or namespace is shown")
         samples = samples_of(pages[0])
         wanted = {'tenure_leases{state="own"}': 4, 'tenure_leases{state="del"}': 1,
                   "tenure_request_duration_seconds_count": 6, "tenure_is_leader": 1,
