@@ -59,3 +59,9 @@ def test_a_seed_repeats_its_history(seed):
     alone, both = search(seed, 1, "--history"), search(seed - 1, 2, "--history")
     earlier, later = both.split(f"seed {seed}\n")
     assert alone.splitlines()[1:-1] == later.splitlines()[:-1] != earlier.splitlines()[1:]
+
+
+def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_reported_once():
+    history = search(1451, 1, "--history")
+    assert "<== reset 45 s" in history and "adopted sandbox a1d30" in history
+    assert "(vanished)" not in history
