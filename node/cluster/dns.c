@@ -11,8 +11,9 @@
  * emptied and moved, and must be claimed before it bootstraps (formation/member_claims.h).
  *
  * This node talks to peers only once it has an address to advertise. If its own name gives none
- * that peers could reach, it uses its last address. So neither a failed name server nor a new line
- * in /etc/hosts can keep a cluster from restarting at unchanged addresses. */
+ * that peers could reach, it uses its last address, unless that is plainly out of date. So neither
+ * a failed name server nor a new line in /etc/hosts can keep a cluster from restarting at unchanged
+ * addresses. */
 #include "node/cluster/dns.h"
 
 #include <stdio.h>
