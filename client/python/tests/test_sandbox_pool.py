@@ -5,7 +5,7 @@ import dataclasses
 import json
 
 import pytest
-from sandbox_bed import ID, IDENTITY, PAIR, TTL_MS, Gate, both_faces, fails, until, warm
+from sandbox_bed import ID, IDENTITY, PAIR, TTL_MS, Gate, async_face, both_faces, fails, until, warm
 
 import tenure
 from tenure.sandbox import (
@@ -292,6 +292,31 @@ async def test_concurrent_acquires_keep_the_capacity_and_evict_no_turn(bed):
     assert sum(isinstance(result, CapacityError) for result in results) == 2
     assert bed.backend.log == ["create", "create"]
     await until(lambda: bed.count() == 6)  # two sandboxes, turns and ready records
+
+
+@async_face
+async def test_an_acquire_keeps_its_place_while_it_takes_its_lease_back(bed):
+    pool, taking = bed.pool(capacity=1, acquire_timeout_ms=50), Gate()
+    await warm(pool, "bob", "1")
+    keeper = pool._registry.keeper
+    take = keeper.take
+
+    async def slow_take(key, **options):
+        if key == ID:
+            await taking()
+        return await take(key, **options)
+
+    async def lose_lease(_):
+        bed.peer.take(ID, ttl_ms=TTL_MS)
+        await until(lambda: not keeper.holds(ID))
+        keeper.take = slow_take
+    bed.backend.before["stop"] = lose_lease
+    first = asyncio.create_task(pool.acquire(*PAIR))
+    await taking.reached()
+    [second] = await asyncio.gather(pool.acquire("bob", "2"), return_exceptions=True)
+    taking.is_open = True
+    assert (await first).holds() and list(bed.backend.instances) == [ID]
+    assert isinstance(second, CapacityError)
 
 
 @both_faces
