@@ -177,6 +177,7 @@ class Backend:
             box = engine.running.get(instance.id)
             if box and box.instance.incarnation == instance.incarnation:
                 fleet.turns.check_stop(box, call, decided_at)
+                fleet.reasons.note_stop(target, box, call)
                 engine.end(box, "stopped")
 
         fleet.reasons.check_stop(target, call)

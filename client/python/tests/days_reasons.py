@@ -40,6 +40,7 @@ class Reasons:
         self._condemned = collections.defaultdict(set)  # those with which a stop was begun
         self._creates, self._refusals, self._strays = set(), {}, set()
         self._open_stops = collections.defaultdict(set)  # for each box, who has had no answer
+        self._stopped = {}  # by gateway and the box that its stop names: the box that it removed
 
     def note_create(self, key, call):
         self._creates.add((key, call.acquire))
@@ -50,6 +51,11 @@ class Reasons:
     def note_open_stop(self, box, call):
         """The engine may carry this stop out after another pool has taken the sandbox over."""
         self._open_stops[box].add(call.gateway)
+
+    def note_stop(self, named, box, call):
+        """Without incarnations, `box` may be a successor that the pool takes for `named`."""
+        self._stopped[call.gateway, named] = box
+        self._condemned[box] |= self._condemned[named] & self._considered[call.gateway, named]
 
     def note_stray_stop(self, box):
         """Without incarnations, a stop that outlasts its marker removes whatever has the id."""
@@ -63,6 +69,8 @@ class Reasons:
         key = (gateway, box)
         is_repeated = box.instance.id in gateway.pool._registry.stopping
         earlier = self._considered.get(key, set()) if is_repeated else set()
+        if not self.engine.has_incarnations:  # the reason must be true of what the stop would hit
+            box = self.engine.running.get(box.instance.id, box)
         self._considered[key] = earlier | self._true_reasons(gateway, box)
 
     def check_record(self, gateway, box):
@@ -83,7 +91,8 @@ class Reasons:
             self.world.check(not (is_older and self.engine.has_incarnations),
                              f"destroy has left {box}")
 
-    def check_report(self, gateway, box, reason, level):
+    def check_report(self, gateway, named, reason, level):
+        box = self._stopped.get((gateway, named), named)
         check, said = self.world.check, f"{gateway.name} reported {box} as {reason}"
         is_death = reason in ("died", "vanished")
         check(level == (logging.WARNING if is_death else logging.INFO), f"{said} at a wrong level")
