@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import itertools
 
 from days_node import short
 from days_world import NEVER, seconds_of
@@ -17,6 +18,7 @@ SCOPE = "memory:default"
 class Box:
     """The truth about one incarnation. `end` is "died", "vanished" or "stopped"."""
 
+    name: str
     instance: Instance
     fleet: object
     pair: tuple  # its user and thread
@@ -28,7 +30,7 @@ class Box:
     ended_at: float = NEVER
 
     def __str__(self):
-        return f"{short(self.instance.id)} ({self.instance.url})"
+        return f"{short(self.instance.id)} ({self.name})"
 
 
 @dataclasses.dataclass(eq=False)
@@ -45,10 +47,11 @@ class Call:
 
 
 class Engine:
-    """`running` has the boxes by id, dead ones too. `every` has all there ever were, by URL.
+    """`running` has the boxes by id, dead ones too. `every` has all there ever were, by name.
 
+    A new box gets the first URL that no living box has, as containers get IP addresses.
     Without incarnations it is like DeerFlow's provisioner: it stores neither marks nor labels, and
-    a stop removes whatever has the id.
+    a stop removes whatever has the id. A box's URL is then its name, so that the rules can tell it.
     """
 
     def __init__(self, world, has_incarnations=True, shares_machine=False):
@@ -58,6 +61,9 @@ class Engine:
 
     def of(self, fleet):
         return [box for box in self.running.values() if box.fleet is fleet]
+
+    def box_of(self, instance):
+        return self.every[instance.incarnation if self.has_incarnations else instance.url]
 
     def show(self, box):
         if box is None:
@@ -69,12 +75,15 @@ class Engine:
         return box.instance
 
     def add(self, key, identity, fleet, pair, spec_digest, mark, start_s):
-        url, now = f"box{len(self.every)}", self.world.now
-        instance = Instance(SCOPE, key, NO_INCARNATION, identity, url)
+        name, now = f"box{len(self.every)}", self.world.now
+        instance = Instance(SCOPE, key, NO_INCARNATION, identity, name)
         if self.has_incarnations:
-            instance = Instance(SCOPE, key, url, identity, url, spec_digest=spec_digest, fleet=mark)
-        box = Box(instance, fleet, pair, spec_digest, now, now + start_s)
-        self.running[key] = self.every[url] = box
+            taken = {box.instance.url for box in self.running.values() if not box.end}
+            url = next(url for url in map("url{}".format, itertools.count()) if url not in taken)
+            instance = Instance(SCOPE, key, name, identity, url, spec_digest=spec_digest,
+                                fleet=mark)
+        box = Box(name, instance, fleet, pair, spec_digest, now, now + start_s)
+        self.running[key] = self.every[name] = box
         self.world.note(f"    {box} is made for {pair}")
         return box
 
@@ -170,7 +179,7 @@ class Backend:
 
     async def stop(self, instance):
         engine, fleet, call = self.engine, self.fleet, self._begin()
-        label, target = short(instance.id), engine.every[instance.url]
+        label, target = short(instance.id), engine.box_of(instance)
         decided_at = self.gateway.port.served.get(f"list turn/{label}", call.sent_at)
 
         def effect():
@@ -183,11 +192,12 @@ class Backend:
         fleet.reasons.check_stop(target, call)
         try:
             await self._call(f"STOP {label}", effect)
-        except ConnectionRefusedError:
-            fleet.reasons.note_refusal(target, call)
-            raise
-        except ConnectionResetError:
-            fleet.reasons.note_open_stop(target, call)
+        except OSError as error:
+            fleet.quotas.note_failed_stop(target, call)
+            if isinstance(error, ConnectionRefusedError):
+                fleet.reasons.note_refusal(target, call)
+            elif isinstance(error, ConnectionResetError):
+                fleet.reasons.note_open_stop(target, call)
             raise
 
     def _begin(self):

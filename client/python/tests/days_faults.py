@@ -56,6 +56,7 @@ class Faults:
 
     def __init__(self, world, engine, choose):
         self.world, self.engine, self.choose = world, engine, choose
+        self.harmful = []  # the faults so far
         world.take = self.take
 
     def take(self, step):
@@ -67,6 +68,7 @@ class Faults:
             return
         if fault.kind not in HARMLESS:
             world.disturb(fault.seconds)
+            self.harmful.append(fault)
             if step.kind == "node" and step.label.split()[1] == "renew":
                 step.process.troubled_until = max(step.process.troubled_until, world.calm_since)
         if fault is HOLD:
@@ -84,6 +86,7 @@ class Faults:
 
     def inject(self, process, fault, label=""):
         """For the faults that need no step. A death hits the sandbox that `label` names."""
+        self.harmful.append(fault)
         world, node, (kind, seconds) = self.world, process.node, fault
         world.disturb(seconds)
         troubled = {"cut off": [process], "no quorum": world.processes}.get(kind, ())

@@ -87,7 +87,7 @@ class Gateway(LoopProcess):
         self.fleet.reasons.check_record(self, box)
 
     def box_of(self, instance):
-        return self.fleet.engine.every[instance.url]
+        return self.fleet.engine.box_of(instance)
 
     def change_spec(self, number):
         self._old_specs.append((self.world.now, self.spec))

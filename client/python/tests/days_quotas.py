@@ -21,7 +21,12 @@ class Quotas:
         self.fleet, self.world, self.engine = fleet, fleet.world, fleet.engine
         self.uncounted, self.full_at, self._users = set(), {}, {}
         self._expiries_ms, self._seen = {}, None
+        self._unstopped = {}  # for each box whose stop has failed, the gateway that sent it
         self.world.watchers.append(self._watch)
+
+    def note_failed_stop(self, box, call):
+        """The box keeps its place at that gateway until another one takes its lease."""
+        self._unstopped[box] = call.gateway
 
     def check_create(self, key, call):
         """Called when a create is sent."""
@@ -29,7 +34,10 @@ class Quotas:
         if gateway.config.capacity:
             owned = [one for one in self.engine.running if one != key and one in registry.entries
                      and registry.keeper.holds(one) and gateway.owns(one)]
-            self.world.check(len({*owned, *gateway.backend.creating}) < gateway.config.capacity,
+            left = [box.instance.id for box, sender in self._unstopped.items()
+                    if sender is gateway and not box.end and box.instance.id != key]
+            places = {*owned, *left, *gateway.backend.creating}
+            self.world.check(len(places) < gateway.config.capacity,
                              f"{gateway.name} created a sandbox beyond its capacity")
 
     def check_made(self, box, call):
@@ -69,9 +77,13 @@ class Quotas:
     def _watch(self):
         node, config = self.fleet.node, self.fleet.config
         state = (node._table, node._table.index, self.world.now)
-        if state == self._seen or not self._is_on():
+        if state == self._seen:
             return
         self._seen = state
+        self._unstopped = {box: sender for box, sender in self._unstopped.items()
+                           if not box.end and not self._has_other_owner(box, sender)}
+        if not self._is_on():
+            return
         slots = {key[5:]: one for key, one in node.leases().items() if key.startswith(b"slot/")}
         if len(slots) >= (config.fleet_capacity or math.inf):
             self.full_at[None] = self.world.now
@@ -86,6 +98,10 @@ class Quotas:
             else:
                 self.world.check(self._may_lack_slot(box), f"{box} runs without a slot")
                 self.uncounted.add(box)
+
+    def _has_other_owner(self, box, gateway):
+        key = box.instance.id
+        return key.encode() in self.fleet.node.leases() and not gateway.owns(key)
 
     def _may_lack_slot(self, box):
         node = self.fleet.node

@@ -23,6 +23,9 @@ SCENES = {
     "two_creates": Script(
         [*TWO, (1, "A", "turn", "u1", 3), (1, "B", "turn", "u1", 3), (2, "B", "turn", "v1", 1)],
         ONE, (1, 1), {"fleet_capacity": 1, "idle": 1}),
+    "slow_creates": Script(
+        [*TWO, (1, "A", "turn", "u1", 3), (1.5, "B", "turn", "u1", 3), (2, "A", "turn", "v1", 1)],
+        ONE, (2, 2), {"fleet_capacity": 1, "idle": 1}, work_s=1),
     "cancelled_start": Script(
         [*TWO, (1, "A", "turn", "u1", 1), (1.002, "A", "fault", Fault("cancel")),
          (1.5, "B", "turn", "u1", 12)], ONE, (1.002, 1.1), {"acquire_failed": 1, "idle": 1},
@@ -36,12 +39,18 @@ SCENES = {
     "capacity": Script(
         [*WARM, (0, "A", "turn", "u2"), (0, "A", "turn", "u3"), (1, "A", "turn", "v1", 1)],
         {"capacity": 3}, (1, 1), {"capacity": 1, "idle": 3}),
+    "capacity_and_takeover": Script(
+        [*WARM, (1, "A", "turn", "u2", 1), (1, "B", "turn", "u2", 1), (1.5, "A", "turn", "v1", 1)],
+        {"capacity": 1}, (1, 1), {"capacity": 2, "idle": 1}),
     "destroy_and_turn": Script(
         [*WARM, (1, "B", "turn", "u1", 25), (2, "A", "destroy", "u1"), (3, "A", "turn", "v1", 1)],
         ONE, (2, 2), {"destroyed": 1, "idle": 1}),
     "deaths": Script(
         [*WARM, (1, "A", "fault", Fault("sandbox dies")), (2, "A", "turn", "u1"),
          (3, "A", "fault", Fault("sandbox vanishes"))], ONE, (2, 2), {"died": 1, "vanished": 1}),
+    "reused_url": Script(
+        [*TWO, (1, "A", "turn", "u1", 30), (2, "A", "fault", Fault("sandbox vanishes")),
+         (3, "A", "turn", "v1", 1)], {}, (3, 3), {"vanished": 1, "idle": 1}),
     "no_thread": Script([*TWO, (1, "A", "turn", "u", 1)], ONE, (10, 10), {"single_use": 1}),
     "rollout": Script(
         [*WARM, (1, "A", "release"), (1, "A", "leave", "last"), (2, "A", "start"),
@@ -50,6 +59,12 @@ SCENES = {
     "full_stop": Script(
         [*WARM, (1, "B", "turn", "u1", 9), (3, "A", "leave", "last"), (3, "B", "leave", "last")],
         {}, (3, 3), {"shutdown": 1}),
+    "staggered_stop": Script(
+        [*WARM, (3, "A", "leave", "last"), (3.5, "B", "leave", "last")], {}, (3, 4),
+        {"shutdown": 1}),
+    "stop_and_turn": Script(
+        [*TWO, (1, "B", "turn", "u1", 12), (2, "A", "turn", "u1"), (3, "A", "leave", True)], ONE,
+        (3, 3), {"idle": 1}),
     "adoption_and_turn": Script(
         [*WARM, (0, "C", "start"), (1, "A", "leave", False), (31, "C", "turn", "u1", 25)], ONE,
         (31, 31), {"idle": 1}),

@@ -31,7 +31,8 @@ class Script:
     window: tuple = (0, 70)
     ends: dict = None
     has_incarnations: bool = True
-    start_s: float = 0
+    start_s: float = 0  # from a sandbox's create until it is ready
+    work_s: float = 0  # of a create
 
     def play(self, world, choose):
         return ScriptedFleet(world, self, choose).play()
@@ -41,7 +42,7 @@ class ScriptedFleet(Fleet):
     def __init__(self, world, script, choose):
         settings = {"idle_timeout_ms": 20_000, "acquire_timeout_ms": 15_000, **script.settings}
         super().__init__(Engine(world, script.has_incarnations), Config(**settings))
-        self.script, self.starts_s = script, [script.start_s]
+        self.script, self.starts_s, self.work_s = script, [script.start_s], script.work_s
         self.faults = Faults(world, self.engine, choose)
         Reports(world)
 
@@ -108,7 +109,8 @@ class ScriptedFleet(Fleet):
         return left
 
     def check_full_stop(self):
-        if self.world.calm_since == NEVER and all(one.stop for one in self.every):
+        is_calm = all(fault.kind == "late" and fault.seconds <= 4 for fault in self.faults.harmful)
+        if is_calm and all(one.stop for one in self.every):
             self.world.check(len(self.engine.running) <= self.reported_left,
                              "a full stop has left more sandboxes than it has reported")
 

@@ -30,6 +30,10 @@ class Turns:
         check(box.ready_at <= world.now, f"{box} was handed out before it was ready")
         check(pair[1] is not None or not self.on(box), f"{box} has no thread, and a second turn")
         check(sandbox.token > earlier_tokens.get(sandbox.id, 0), f"the token of {box} did not grow")
+        for one in self.running:
+            is_displaced = one.box.end and not box.end and one.sandbox.url == sandbox.url
+            check(not (is_displaced and one.gateway is gateway and one.sandbox.is_protected()),
+                  f"{gateway.name}'s turn on {one.box} goes on, and its URL leads to {box}")
         turn = Turn(gateway, sandbox, box, began_at)
         # If the backend does not answer, the pool reuses a sandbox whose lease has never left it.
         is_unchecked = world.calm_since >= began_at and box.end != "stopped"
