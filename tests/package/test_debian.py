@@ -132,7 +132,10 @@ def check_clients(machine):
         cc $examples/stop.c -o stop $(pkg-config --cflags --libs tenure)
         cc $examples/stop.c -o static -static $(pkg-config --static --cflags --libs tenure)
         cc $examples/embed.c -o embed $(pkg-config --cflags --libs tenure-node)
-        ./stop a true; ./static b true; ./embed . c
+        ./stop a true; ./static b true; ./embed . c --listen 127.0.0.1:0 >said &
+        timeout 60 sh -c 'until [ -S tenure.sock ]; do sleep 0.2; done'
+        tenure cluster init --voters 1 --socket tenure.sock
+        timeout 60 sh -c 'until [ -s said ]; do sleep 0.2; done'; kill $!; wait $!; cat said
         python3 -c 'import tenure; print(tenure.Client().claim("d", ttl_ms=1000).ok)'""")
     wanted = ["a: stopped", "b: stopped", "c: GRANTED", "True"]
     check(all(line in said.splitlines() for line in wanted), said)
