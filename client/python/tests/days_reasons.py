@@ -55,7 +55,8 @@ class Reasons:
     def note_stop(self, named, box, call):
         """Without incarnations, `box` may be a successor that the pool takes for `named`."""
         self._stopped[call.gateway, named] = box
-        self._condemned[box] |= self._condemned[named] & self._considered[call.gateway, named]
+        considered = self._considered.get((call.gateway, named), set())  # none if another fleet's
+        self._condemned[box] |= self._condemned[named] & considered
 
     def note_stray_stop(self, box):
         """Without incarnations, a stop that outlasts its marker removes whatever has the id."""
@@ -92,7 +93,7 @@ class Reasons:
                              f"destroy has left {box}")
 
     def check_report(self, gateway, named, reason, level):
-        box = self._stopped.get((gateway, named), named)
+        box = named if reason == "vanished" else self._stopped.get((gateway, named), named)
         check, said = self.world.check, f"{gateway.name} reported {box} as {reason}"
         is_death = reason in ("died", "vanished")
         check(level == (logging.WARNING if is_death else logging.INFO), f"{said} at a wrong level")

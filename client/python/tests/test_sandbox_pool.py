@@ -317,6 +317,9 @@ async def test_an_acquire_keeps_its_place_while_it_takes_its_lease_back(bed):
     taking.is_open = True
     assert (await first).holds() and list(bed.backend.instances) == [ID]
     assert isinstance(second, CapacityError)
+    bed.backend.before.clear()
+    await first.result().release()
+    assert (await pool.acquire("bob", "2")).holds()
 
 
 @both_faces

@@ -37,7 +37,7 @@ class Entry:
         is_verified: it was found fit for use, and the lease has been ours ever since.
         has_open_take: a take of its lease got no grant, so a later ``held_before`` proves nothing.
         may_be_stopped: its lease has had a break since the backend last showed it. So if it is
-            gone, another gateway may have stopped it.
+            gone, another gateway may have stopped it. Also set if this pool has reported its end.
         garbage_reason: why it will not be used again, and so need not wait for the idle timeout.
         is_orphan: it was adopted, and has had no turn here since.
         is_claim_due: a turn ended here while the lease was not ours. Its owner may have left the
