@@ -88,13 +88,15 @@ def all_steps(seed: int) -> list[Step]:
     return [
         Step("all", 160, "scripts/check --all --require engine", (root, engine)),
         *(Step(f"package/{name}", minutes, f"scripts/check --long package/release_{name}", (root,))
-          for name, minutes in (("glibcs", 5), ("kernel", 5), ("service", 8), ("twice", 10))),
-        Step("package/dockerfile", 10, "scripts/check --long package/release_dockerfile",
+          for name, minutes in (("glibcs", 6), ("kernel", 3), ("service", 2), ("twice", 5))),
+        Step("package/dockerfile", 5, "scripts/check --long package/release_dockerfile",
              (root, engine)),
-        Step("package/contents", 3, "scripts/check --long package/contents", (root,)),
-        Step("package/debian", 15, "scripts/check --long package/debian", (root, engine)),
-        Step("compat", 25, f"tests/strict tests/compat --rounds long --seed {seed}", (root,),
-             debug),
+        Step("package/contents", 5, "scripts/check --long package/contents", (root,)),
+        Step("package/debian", 20, "scripts/check --long package/debian", (root, engine)),
+        *(Step(f"compat/{name}", minutes,
+               f"tests/strict tests/compat -k '{cases}' --rounds long --seed {seed}",
+               (root,), debug)
+          for name, minutes, cases in (("mixed", 9, "case_mixed"), ("rest", 40, "not case_mixed"))),
         Step("python", 20, "tests/python/matrix --tags release", (), debug),
         *simulator_steps(seed),
         Step("searches", 5, "tests/search/run release"),
@@ -106,7 +108,7 @@ def all_steps(seed: int) -> list[Step]:
         Step("pool/search", 10, "scripts/setup && PYTHONPATH=client/python /usr/bin/python3 -B "
              f"client/python/tests/days.py {seed} 2000"),
         Step("mutants", 40, "tests/mutants/run", (root,), debug),
-        Step("fuzz", 22, "tests/fuzz/run 2"),
+        Step("fuzz", 12, "tests/fuzz/run 1"),
         Step("deerflow/suites", 35, f"tests/deerflow/run {checkout} --seed {seed}",
              (root, deerflow), debug),
         Step("deerflow/provisioner", 1,

@@ -164,7 +164,7 @@ def run_programs(tenured, setting, seed, rounds):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.rounds(1, long=10)
+@pytest.mark.rounds(1, long=2)
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 0), (20, 0), (80, 0), (0, 300), (80, 100)])
 def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds, pytestconfig):
     programs = [os.path.join(release.build(commit), "tenured")

@@ -125,4 +125,5 @@ def test_seeded_steps_begin_at_a_seed_of_the_commit():
     seeds = [RELEASE["first_seed"](digit * 40) for digit in "0f"]
     assert 0 < seeds[0] < seeds[1]
     seeded = {step.name for step in RELEASE["all_steps"](seeds[1]) if str(seeds[1]) in step.command}
-    assert {"compat", "disk", "pool/faults", "pool/search", "sim/faults", "sim/keeper"} <= seeded
+    assert seeded >= {"compat/mixed", "compat/rest", "disk", "pool/faults", "pool/search",
+                      "sim/faults", "sim/keeper"}
