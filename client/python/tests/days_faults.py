@@ -56,7 +56,7 @@ class Faults:
 
     def __init__(self, world, engine, choose):
         self.world, self.engine, self.choose = world, engine, choose
-        self.harmful = []  # the faults so far
+        self.harmful = []  # the faults so far, except the HARMLESS ones
         world.take = self.take
 
     def take(self, step):

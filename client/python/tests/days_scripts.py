@@ -32,7 +32,7 @@ class Script:
     ends: dict = None
     has_incarnations: bool = True
     start_s: float = 0  # from a sandbox's create until it is ready
-    work_s: float = 0  # of a create
+    work_s: float = 0  # how long a create takes
 
     def play(self, world, choose):
         return ScriptedFleet(world, self, choose).play()
