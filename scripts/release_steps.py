@@ -6,6 +6,8 @@ Logs and results stay in build/check-release/COMMIT. With uncommitted changes no
 
 A seeded step begins at a seed that depends on the commit, so each release plays new seeds.
 A step cannot run if the machine lacks what it needs. TENURE_DEERFLOW names a checkout of DeerFlow.
+TENURE_PEERS has the benchmarks' options `--etcd PATH --redis PATH`. Give the newest versions, or
+else the page compares Tenure with Debian's older ones.
 The last line is `N passed, N failed, N skipped`; the exit code is 0 only if all steps have passed.
 """
 import argparse
@@ -116,9 +118,9 @@ def all_steps(seed: int) -> list[Step]:
              (deerflow,), debug),
         Step("bench/bounds", 20, "tests/bench/run bounds", (root, engine), debug),
         Step("bench/crowds", 15, "tests/bench/run crowds", (root,)),
-        Step("bench/page", 35, "tests/bench/run", (root,)),
-        Step("bench/outlast", 15, "tests/bench/run outlast && tests/bench/run outlast --page",
-             (root,)),
+        Step("bench/page", 35, "tests/bench/run $TENURE_PEERS", (root,)),
+        Step("bench/outlast", 15,
+             "tests/bench/run outlast $TENURE_PEERS && tests/bench/run outlast --page", (root,)),
     ]
 
 
