@@ -46,7 +46,7 @@ static const struct help_row rows[] = {
 
     {"api_connections", "Open connections of the local API."},
     {"api_connections_accepted_total", "Connections of the local API that were accepted."},
-    {"api_connections_refused_total", "Connections of the local API that were told BUSY."},
+    {"api_connections_refused_total", "Connections that the local API refused as too many."},
     {"api_connections_unread_total", "Connections closed for not reading their replies."},
     {"api_messages_total", "Messages read from clients."},
     {"api_messages_refused_total", "Client connections closed for bad input."},
