@@ -14,6 +14,7 @@ from tenure.sandbox import (
     AsyncPool, BackendError, DockerBackend, EndReason, Health, Instance, MemoryBackend,
     NotReadyError, Pool, Spec,
 )
+from tenure.sandbox.backend import NO_INCARNATION
 
 OTHER = ("alice", "thread-2")
 
@@ -189,6 +190,31 @@ async def test_a_sandbox_that_another_pool_destroys_has_not_vanished(bed):
     await pool.reconcile()
     bed.backend.list = listed
     assert not bed.backend.instances and not reasons(pool)
+
+
+@pytest.mark.parametrize("has_incarnations", [True, False])
+def test_a_failed_stop_that_took_effect_is_reported_beside_its_successor(has_incarnations):
+    async def lose_the_answer(_):
+        del backend.before["stop"], backend.instances[ID]
+        raise BackendError("no answer")
+
+    async def create(*arguments):
+        created = await HookedBackend.create(backend, *arguments)
+        return created if has_incarnations else backend.change(incarnation=NO_INCARNATION)
+
+    async def play(bed):
+        bed.backend, backend.create = backend, create
+        pool = bed.pool()
+        await warm(pool)
+        backend.before["stop"] = lose_the_answer
+        with pytest.raises(BackendError):
+            await pool.destroy(*PAIR)
+        await warm(pool)
+        await pool.shutdown()
+        assert reasons(pool) == {"destroyed": 1, "shutdown": 1}
+
+    backend = HookedBackend()
+    async_face(play)(AsyncPool, asyncio.new_event_loop)
 
 
 @async_face

@@ -80,6 +80,13 @@ class Ends:
             self.report(end)
         return end is not None
 
+    def settle(self, sandbox_id: str, recorded: set[str]) -> None:
+        """Call it when nothing runs under the id, or the end of a successor could replace this one.
+        ``recorded`` has the stop records. A pool that has released one has reported that end."""
+        end = self.unconfirmed.pop(sandbox_id, None)
+        if end is not None and end.instance.incarnation in recorded:
+            self.report(end)
+
     def report(self, end: End) -> None:
         reason, instance = end.reason, end.instance
         self.counts[reason] += 1
