@@ -9,7 +9,7 @@ import re
 import pytest
 
 from nodes import ROOT
-from sandbox_bed import ID, PAIR, HookedBackend, async_face, both_faces, fails, until, warm
+from sandbox_bed import ID, PAIR, Gate, HookedBackend, async_face, both_faces, fails, until, warm
 from tenure.sandbox import (
     AsyncPool, BackendError, DockerBackend, EndReason, Health, Instance, MemoryBackend,
     NotReadyError, Pool, Spec,
@@ -192,29 +192,52 @@ async def test_a_sandbox_that_another_pool_destroys_has_not_vanished(bed):
     assert not bed.backend.instances and not reasons(pool)
 
 
-@pytest.mark.parametrize("has_incarnations", [True, False])
-def test_a_failed_stop_that_took_effect_is_reported_beside_its_successor(has_incarnations):
+class WithoutIncarnations(HookedBackend):
+    async def create(self, sandbox_id, identity):
+        await super().create(sandbox_id, identity)
+        return self.change(sandbox_id, incarnation=NO_INCARNATION)
+
+
+async def fail_to_destroy(bed, pool, takes_effect):
     async def lose_the_answer(_):
-        del backend.before["stop"], backend.instances[ID]
+        del bed.backend.before["stop"]
+        if takes_effect:
+            del bed.backend.instances[ID]
         raise BackendError("no answer")
 
-    async def create(*arguments):
-        created = await HookedBackend.create(backend, *arguments)
-        return created if has_incarnations else backend.change(incarnation=NO_INCARNATION)
+    bed.backend.before["stop"] = lose_the_answer
+    with pytest.raises(BackendError):
+        await pool.destroy(*PAIR)
 
+
+@pytest.mark.parametrize("backend", [HookedBackend, WithoutIncarnations])
+def test_a_failed_stop_that_took_effect_is_reported_beside_its_successor(backend):
     async def play(bed):
-        bed.backend, backend.create = backend, create
+        bed.backend = backend()
         pool = bed.pool()
         await warm(pool)
-        backend.before["stop"] = lose_the_answer
-        with pytest.raises(BackendError):
-            await pool.destroy(*PAIR)
+        await fail_to_destroy(bed, pool, takes_effect=True)
         await warm(pool)
         await pool.shutdown()
         assert reasons(pool) == {"destroyed": 1, "shutdown": 1}
 
-    backend = HookedBackend()
     async_face(play)(AsyncPool, asyncio.new_event_loop)
+
+
+@async_face
+async def test_an_old_list_does_not_confirm_the_end_of_a_successor(bed):
+    bed.backend = WithoutIncarnations()
+    pool = bed.pool()
+    await warm(pool)
+    await fail_to_destroy(bed, pool, takes_effect=True)
+    gate = bed.backend.before["listed"] = Gate()
+    reconciling = asyncio.create_task(pool.reconcile())
+    await gate.reached()
+    await warm(pool)
+    await fail_to_destroy(bed, pool, takes_effect=False)
+    gate.is_open = True
+    await reconciling
+    assert ID in bed.backend.instances and reasons(pool) == {"destroyed": 1}
 
 
 @async_face

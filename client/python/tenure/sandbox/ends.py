@@ -80,12 +80,12 @@ class Ends:
             self.report(end)
         return end is not None
 
-    def settle(self, sandbox_id: str, recorded: set[str]) -> None:
-        """Call it when nothing runs under the id, or the end of a successor could replace this one.
+    def confirm_predecessor(self, created: Instance, recorded: set[str]) -> None:
+        """Call it after a create, since a stop of the new sandbox would replace the waiting end.
         ``recorded`` has the stop records. A pool that has released one has reported that end."""
-        end = self.unconfirmed.pop(sandbox_id, None)
+        end = self.unconfirmed.get(created.id)
         if end is not None and end.instance.incarnation in recorded:
-            self.report(end)
+            self.confirm(end.instance)
 
     def report(self, end: End) -> None:
         reason, instance = end.reason, end.instance
