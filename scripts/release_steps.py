@@ -98,16 +98,17 @@ def all_steps(seed: int) -> list[Step]:
         *(Step(f"compat/{name}", minutes,
                f"tests/strict tests/compat -k '{cases}' --rounds long --seed {seed}",
                (root,), debug)
-          for name, minutes, cases in (("mixed", 9, "case_mixed"), ("rest", 40, "not case_mixed"))),
-        Step("python", 20, "tests/python/matrix --tags release", (), debug),
+          for name, minutes, cases in (("mixed", 11, "case_mixed"),
+                                       ("rest", 17, "not case_mixed"))),
+        Step("python", 25, "tests/python/matrix --tags release", (), debug),
         *simulator_steps(seed),
         Step("searches", 5, "tests/search/run release"),
         Step("models", 20, "scripts/setup --ci && tests/spin/run release"),
         Step("disk", 7, f"tests/disk/run random 20000 {seed}", (), ("sim", "raft_disk_random")),
-        Step("pool/faults", 10,
+        Step("pool/faults", 2,
              f"tests/strict tests/pool -k case_memory --rounds 10000 --seed {seed}",
              (root,), debug),
-        Step("pool/search", 10, "scripts/setup && PYTHONPATH=client/python /usr/bin/python3 -B "
+        Step("pool/search", 15, "scripts/setup && PYTHONPATH=client/python /usr/bin/python3 -B "
              f"client/python/tests/days.py {seed} 2000"),
         Step("mutants", 40, "tests/mutants/run", (root,), debug),
         Step("fuzz", 12, "tests/fuzz/run 1"),
