@@ -110,7 +110,8 @@ def all_steps(seed: int) -> list[Step]:
              (root,), debug),
         Step("pool/search", 15, "scripts/setup && PYTHONPATH=client/python /usr/bin/python3 -B "
              f"client/python/tests/days.py {seed} 2000"),
-        Step("mutants", 40, "tests/mutants/run", (root,), debug),
+        *(Step(f"mutants/{group}", minutes, f"tests/mutants/run {group}", (root,), debug)
+          for group, minutes in (("core", 25), ("disk", 5), ("clients", 10), ("python", 2))),
         Step("fuzz", 12, "tests/fuzz/run 1"),
         Step("deerflow/suites", 35, f"tests/deerflow/run {checkout} --seed {seed}",
              (root, deerflow), debug),
