@@ -121,7 +121,7 @@ def all_steps(seed: int) -> list[Step]:
         Step("bench/bounds", 20, "tests/bench/run bounds", (root, engine), debug),
         Step("bench/crowds", 15, "tests/bench/run crowds", (root,)),
         Step("bench/page", 35, "tests/bench/run $TENURE_PEERS", (root,)),
-        Step("bench/outlast", 15,
+        Step("bench/outlast", 7,
              "tests/bench/run outlast $TENURE_PEERS && tests/bench/run outlast --page", (root,)),
     ]
 
