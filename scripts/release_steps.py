@@ -111,7 +111,7 @@ def all_steps(seed: int) -> list[Step]:
         Step("pool/search", 15, "scripts/setup && PYTHONPATH=client/python /usr/bin/python3 -B "
              f"client/python/tests/days.py {seed} 2000"),
         *(Step(f"mutants/{group}", minutes, f"tests/mutants/run {group}", (root,), debug)
-          for group, minutes in (("core", 25), ("disk", 5), ("clients", 10), ("python", 2))),
+          for group, minutes in (("core", 30), ("disk", 4), ("clients", 7), ("python", 3))),
         Step("fuzz", 12, "tests/fuzz/run 1"),
         Step("deerflow/suites", 35, f"tests/deerflow/run {checkout} --seed {seed}",
              (root, deerflow), debug),
