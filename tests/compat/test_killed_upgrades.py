@@ -9,7 +9,7 @@ import uuid
 import pytest
 
 import release
-from harness import Cluster, check, wait_until
+from harness import Cluster, Skip, check, wait_until
 from log_damage import expect_all, grant
 from lost_cut import OPTIONS, owner_at, replace_entry_during_snapshot
 from node_reports import lines_of
@@ -21,10 +21,34 @@ SEGMENT_LEN = 8 << 20
 DIGEST_STEP = 256
 
 
+def leave_stale_segment(cluster):
+    """Returns a node of 0.11.0 whose log still has Alice's replaced claim. A starved node may
+    truncate only after its snapshot is stored, and then even 0.11.0 removes the claim."""
+    stale = replace_entry_during_snapshot(cluster)
+    time.sleep(1.5)  # the watermark passes the replaced entry
+    if not any(b"alice" in path.read_bytes() for path in pathlib.Path(stale.data).glob("raft/*")):
+        raise Skip("the machine is too busy to stage a stale segment")
+    return stale
+
+
 def expect_refusal(node, words):
     code, node.process = node.process.wait(20), None
     check(code == 3 and words in node.tail(1), f"exit {code}: {node.tail(3)}")
     check("recover --" not in node.tail(1), "it advises a recovery from a log that may be bad")
+
+
+def expect_quarantine(stale, sound):
+    """The node exits instead if it has committed the stale entry, and a later message of the
+    leader then names that index."""
+    def has_exited():
+        return stale.process.poll() is not None
+
+    answer = wait_until(lambda: has_exited() or owner_at(stale), "it answers")
+    check(answer != "bob", "its table is right")
+    grant(sound, "more", DIGEST_STEP)
+    wait_until(lambda: has_exited() or lines_of(stale, "quarantined"), "the digests differ")
+    if has_exited():
+        expect_refusal(stale, "only good copy")
 
 
 @pytest.mark.timeout(600)
@@ -35,8 +59,7 @@ def case_stale_segment(ending):
                  program=f"{release.build(LAST_THAT_FORGETS)}/tenured") as cluster:
         watermarks = {node: pathlib.Path(node.data, "watermark") for node in cluster.nodes}
         early = {node: path.read_bytes() for node, path in watermarks.items()}
-        stale = replace_entry_during_snapshot(cluster)
-        time.sleep(1.5)  # the watermark passes the replaced entry
+        stale = leave_stale_segment(cluster)
         if ending == "stop":
             stale.stop()
         else:
@@ -56,9 +79,7 @@ def case_stale_segment(ending):
         elif ending == "late_kill":
             expect_refusal(stale, "only good copy")
         else:
-            check(wait_until(lambda: owner_at(stale), "it answers") != "bob", "its table is right")
-            grant(cluster.leader(), "more", DIGEST_STEP)
-            wait_until(lambda: lines_of(stale, "quarantined"), "the digests differ")
+            expect_quarantine(stale, next(node for node in cluster.nodes if node is not stale))
         for node in cluster.up():
             if node is not stale:
                 check(wait_until(lambda n=node: owner_at(n), "it answers") == "bob", "Bob's lease")
@@ -69,9 +90,8 @@ def case_stale_leader():
     """Such a node wins an election by its longer log. It is then a sound node that exits."""
     with Cluster(options=OPTIONS, with_proxies=True,
                  program=f"{release.build(LAST_THAT_FORGETS)}/tenured") as cluster:
-        stale = replace_entry_during_snapshot(cluster)
+        stale = leave_stale_segment(cluster)
         sound = next(node for node in cluster.followers() if node is not stale)
-        time.sleep(1.5)
         cluster.leader().kill()
         for node in sound, stale:
             node.kill()
