@@ -91,7 +91,9 @@ class NoMarker(contextlib.AsyncExitStack):
     async def promote(self, ttl_ms):
         renewed = await self.keeper.test_client.renew(self.key, ttl_ms=ttl_ms)
         self.push_async_callback(self.keeper.release, self.key)
-        return contextlib.nullcontext(types.SimpleNamespace(ok=renewed.ok, holds=lambda: True))
+        outcome = types.SimpleNamespace(held_before=renewed.ok)
+        return contextlib.nullcontext(
+            types.SimpleNamespace(ok=renewed.ok, outcome=outcome, holds=lambda: True))
 
 
 class PipeBackend:
