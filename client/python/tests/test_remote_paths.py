@@ -337,6 +337,22 @@ def test_a_forked_child_does_not_wait_for_the_dials_of_its_parent(stuck):
     assert os.waitpid(child, 0)[1] == 0
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_does_not_read_the_queues_of_its_parent(stuck, monkeypatch):
+    """Without the GIL, a child can inherit a dict that one of the parent's threads has locked."""
+    parent, hand_over = os.getpid(), Borrowers.hand_over
+
+    def offer(borrowers, connection):
+        if os.getpid() != parent and any(borrowers._queues.values()):
+            os._exit(3)
+        return hand_over(borrowers, connection)
+
+    monkeypatch.setattr(Borrowers, "hand_over", offer)
+    known = stuck._core._pool._borrowers
+    wait_for(lambda: any(any(one._queues.values()) for one in known.values()), "callers queue")
+    test_a_forked_child_does_not_wait_for_the_dials_of_its_parent(stuck)
+
+
 def test_a_signal_handler_may_call_on_top_of_a_search(served, monkeypatch):
     def handle(*arguments):
         monkeypatch.undo()

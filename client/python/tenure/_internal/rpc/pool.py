@@ -53,7 +53,7 @@ class Pool:
         # loop that was closed with calls pending is collected.
         self.shared: weakref.WeakValueDictionary[LaneSlots, Any] = weakref.WeakValueDictionary()
         # By process and event loop: the callers that wait for a connection to the network port.
-        self._borrowers: weakref.WeakValueDictionary[object, Borrowers]
+        self._borrowers: weakref.WeakValueDictionary[tuple[object, object], Borrowers]
         self._borrowers = weakref.WeakValueDictionary()
         self.undoing = Undoing()
         self.waits = Waits()
@@ -170,8 +170,10 @@ class Pool:
             _shrink(self._idle, self._idle_max)
 
     def _hand_over(self, connection: Connection) -> bool:
-        """Gives it to a caller that waits for one. If it became idle, a newcomer would take it."""
-        queues = filter(None, (known() for known in self._borrowers.valuerefs()))
+        """Gives it to a caller that waits for one. If it became idle, a newcomer would take it.
+        A child skips its parent's queues: without the GIL, a fork can leave a busy dict locked."""
+        ours = (known for known in self._borrowers.valuerefs() if known.key[0] == connection.stamp)
+        queues = filter(None, (known() for known in ours))
         return connection.is_ours and any(one.hand_over(connection) for one in queues)
 
     def _is_crowded(self, count: int) -> bool:
