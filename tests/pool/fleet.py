@@ -35,7 +35,10 @@ STATE_LOSSES = 5
 class Load:
     """The reconcile interval equals the grace. `new_thread`: the share of turns whose thread
     never returns, so that only adoption can clean up after a dead gateway. A long turn
-    outlasts another gateway's short turn and the idle timeout that follows it."""
+    outlasts another gateway's short turn and the idle timeout that follows it.
+
+    `bound_s` is the manual's longest time without an owner: the TTL, the grace, and one interval.
+    Pools with a `capacity` may take six intervals, since a full one leaves orphans to the other."""
 
     ttl_ms: int
     grace_ms: int
@@ -46,13 +49,15 @@ class Load:
     new_thread: float
     long_turn: float
     long_turn_s: float
+    capacity: int | None
 
     def __post_init__(self):
         self.ttl_s = self.ttl_ms / 1000
-        self.bound_s = (self.ttl_ms + 2 * self.grace_ms) / 1000
+        self.intervals = 1 if self.capacity is None else 6
+        self.bound_s = (self.ttl_ms + (1 + self.intervals) * self.grace_ms) / 1000
         self.config = {"ttl_ms": self.ttl_ms, "grace_ms": self.grace_ms, "deadline_ms": self.ttl_ms,
                        "reconcile_interval_ms": self.grace_ms, "idle_timeout_ms": self.idle_ms,
-                       "capacity": self.workers + 4}
+                       "capacity": self.capacity}
 
 
 async def until(condition, deadline_s):

@@ -95,4 +95,5 @@ class History:
             f"{len({turn.incarnation for turn in self.stopped_in_turn()})}",
             f"leaked: {len(self.leaked)}",
             f"longest time without an owner: {self.longest_unowned()[0]:.2f} s "
-            f"(TTL + grace + one reconcile interval: {self.load.bound_s:.2f} s)"))
+            f"(TTL + grace + {self.load.intervals} x reconcile interval: "
+            f"{self.load.bound_s:.2f} s)"))

@@ -4,6 +4,7 @@
 out of the gateways, and passes only if it then sees a sandbox stopped during a turn.
 """
 import asyncio
+import dataclasses
 
 import pytest
 
@@ -12,9 +13,9 @@ from fleet import Fleet, Load
 from harness import Cluster, check, check_time
 
 MEMORY = Load(ttl_ms=700, grace_ms=1000, idle_ms=60, workers=64, threads=96, turn_s=(0, 0.05),
-              new_thread=0.005, long_turn=0.03, long_turn_s=0.4)
+              new_thread=0.005, long_turn=0.03, long_turn_s=0.4, capacity=68)
 DOCKER = Load(ttl_ms=3000, grace_ms=3000, idle_ms=2000, workers=4, threads=5, turn_s=(0.2, 2),
-              new_thread=0.1, long_turn=0.15, long_turn_s=10)
+              new_thread=0.1, long_turn=0.15, long_turn_s=10, capacity=8)
 SAFEGUARDS = ("turn_lease", "marker", "grace", "reservation")
 
 
@@ -45,6 +46,16 @@ def judge(history, seed, turns):
 def case_memory(seed, rounds):
     """A round is a turn."""
     return judge(run(MemoryEngine(), MEMORY, seed, turns=rounds), seed, rounds)
+
+
+@pytest.mark.own_core
+@pytest.mark.time_bound
+@pytest.mark.rounds(3000, long=100000)
+@pytest.mark.timeout(300)
+def case_memory_without_capacity(seed, rounds):
+    """Each pool adopts all orphans that it finds, so the bound has only one interval."""
+    load = dataclasses.replace(MEMORY, capacity=None)
+    return judge(run(MemoryEngine(), load, seed, turns=rounds), seed, rounds)
 
 
 @pytest.mark.engine
