@@ -2,6 +2,7 @@
 import time
 
 from harness import Cluster, Node, check, check_time, wait_until
+from sidecar_links import wait_links
 
 LONG = {"ttl_ms": 600_000}
 
@@ -50,6 +51,7 @@ def beside_older_nodes(old_program):
     old.program = cluster.nodes[2].program = old_program
     with cluster:
         sidecar, longest_s = add_sidecar(cluster), 0
+        wait_links([sidecar], 3)  # Under an older leader, it asks the members that it is linked to.
         ask(sidecar, "claim", key="k", owner="a", **LONG)
         for leader in (old, new):
             wait_until(lambda: cluster.cli(old, "cluster", "transfer", f"n{leader.number}") and
