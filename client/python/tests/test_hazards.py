@@ -453,9 +453,13 @@ def test_c10_ten_thousand_leases_leave_nothing(client: Client) -> None:
         for thread in threads:
             thread.join()
 
+    # The client keeps as many idle connections as calls have overlapped, which varies by run.
     some(1000)
+    client.close()
     before = resources()
     some(10_000)
+    assert resources()[0] <= before[0] + 20, "more connections than threads"
+    client.close()
     assert_flat(before, resources())
     assert client.count().count == 0
 
