@@ -11,6 +11,7 @@ import pathlib
 import re
 import subprocess
 import sys
+import time
 import types
 
 import pytest
@@ -20,6 +21,7 @@ from go_toolchain import Unusable, find_go
 from harness import Cluster, Skip, TestFailure, check, free_port, wait_until
 from http_examples import needs
 from manual_pages import temporary_folder
+from proxy import Proxy
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -136,7 +138,21 @@ MISTAKES = {
     "no cluster yet, at a port": Mistake(
         {"socket": "tenure://{new_api}?token_file={token}", "url": "https://{new_http}"},
         r"no cluster", "`tenure doctor`.*`tenure cluster init`"),
+    "no cluster yet, at a distant port": Mistake(
+        {"socket": "tenure://{distant_api}?token_file={token}", "url": "https://{distant_http}"},
+        r"no cluster", "`tenure doctor`.*`tenure cluster init`"),
 }
+
+
+class DistantPort(Proxy):
+    """Delays each chunk, so that a call's deadline cuts its last dial short."""
+
+    def __init__(self, target_port):
+        super().__init__(target_port, lambda _: None)
+
+    def _send(self, end, data):
+        time.sleep(0.01)
+        super()._send(end, data)
 
 
 def build_go(source, program, target="."):
@@ -166,7 +182,9 @@ def stage():
     public.prefix = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
     (folder / "secret").touch(0o600)
     (folder / "secret").write_text(os.urandom(16).hex())
-    with cluster:
+    with (cluster,
+          contextlib.closing(DistantPort(new.api_port)) as distant_api,
+          contextlib.closing(DistantPort(new_http_port)) as distant_http):
         cluster.start([node])
         os.rename(cluster.token_file("app", "lock", "jobs"), folder / "app.token")
         (folder / "empty.token").touch()
@@ -188,6 +206,8 @@ def stage():
                "peers": node.address, "closed": f"127.0.0.1:{free_port()}",
                "forbidden": forbidden.socket_path, "new_socket": new.socket_path,
                "new_api": new.api_address, "new_http": f"127.0.0.1:{new_http_port}",
+               "distant_api": f"127.0.0.1:{distant_api.port}",
+               "distant_http": f"127.0.0.1:{distant_http.port}",
                "public_http": f"127.0.0.2:{http_port}", "public_pid": public.process.pid,
                "other_ca": make_certificate(cluster, "other")[0]}
 

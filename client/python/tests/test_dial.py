@@ -18,7 +18,8 @@ LOOK_MS = 20  # An attempt may begin or end so much later than it is due.
 
 class Network:
     """`route(port)` gives the name of the node that an attempt reaches: "good", "silent",
-    "refusing", or any other for one without a leader. `open` has the names of open connections."""
+    "refusing", "alerting" for one that refuses after `login_ms`, or any other for one without a
+    leader. `open` has the names of open connections."""
 
     def __init__(self, world, ports, route, login_ms=0):
         self.nodes = Nodes(("127.0.0.1", port) for port in ports)
@@ -45,6 +46,9 @@ class Network:
             except GeneratorExit:
                 connection.close()
                 raise
+        if name == "alerting":
+            connection.close()
+            return UnavailableError(f"alert {address.host.port}", status="NOT_CONNECTED")
         node = Node(address)
         node.leaderless_ns = 0 if name == "good" else now_ns()
         return connection, self.nodes.meet(node, name)
@@ -156,6 +160,21 @@ async def test_calls_too_short_to_try_two_addresses_get_past_the_silent_ones(wor
         assert f":{port}: no answer" in str(await network.dial(deadline_ms=100))
     await network.dial(deadline_ms=100)
     assert network.open == ["good"] and world.ms == 200
+
+
+async def test_a_search_that_is_cut_short_names_each_hosts_earlier_failure(world):
+    network = Network(world, [1, 2, 3], lambda _: "alerting", login_ms=40)
+    whole, short = str(await network.dial()), str(await network.dial(deadline_ms=5))
+    assert "earlier" not in whole and ":1: no answer" in short
+    assert all(f":{port}, earlier: alert {port}" in short for port in (1, 2, 3))
+
+
+async def test_a_login_makes_the_client_forget_the_earlier_failures(world):
+    states = {1: "refusing", 2: "good"}
+    network = Network(world, [1, 2], states.get)
+    await network.dial()
+    states.update({1: "silent", 2: "silent"})
+    assert "refused" not in str(await network.dial())
 
 
 async def test_a_node_that_comes_back_is_found_while_another_is_silent(world):

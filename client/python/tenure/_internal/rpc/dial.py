@@ -248,6 +248,7 @@ class Dial:
                 return made  # Every other node would deny the token too, and count a wrong secret.
             if isinstance(made, TenureError):
                 self._failures.append((pending.address.host, made))
+                pending.address.host.dial_failure = str(made)
                 # A dial that is silent and then fails suggests a balancer that has given up on a
                 # dead node. Recording a failure makes the search dial again sooner.
                 if now_ns() - pending.begun_ns >= SILENCE_NS:
@@ -284,10 +285,19 @@ class Dial:
             return not_submitted()
         errors = [error for _, error in self._failures]
         first = next(filter(retryable, errors), errors[0])
-        reasons = "; ".join(dict.fromkeys(f"{host}: {error}" for host, error in self._failures))
         return ERRORS_BY_CODE["UNAVAILABLE" if first.code == "UNKNOWN" else first.code](
-            f"cannot connect to any node ({reasons}); check the URL, its token file, and that the "
-            "nodes run with --api. The URL names that port, not the one of --listen or --http",
+            f"cannot connect to any node ({self._reasons()}); check the URL, its token file, and "
+            "that the nodes run with --api. The URL names that port, not the one of --listen or "
+            "--http",
             status=first.status,
             detail=first.detail,
         )
+
+    def _reasons(self) -> str:
+        """Adds what earlier searches have found. A call's last search begins just before its
+        deadline, so by itself it would report a distant node's refusal as silence."""
+        reasons = dict.fromkeys(f"{host}: {error}" for host, error in self._failures)
+        for host in self._nodes.hosts:
+            if (why := host.dial_failure) and f"{host}: {why}" not in reasons:
+                reasons[f"{host}, earlier: {why}"] = None
+        return "; ".join(reasons)
