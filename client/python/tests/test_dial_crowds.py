@@ -508,6 +508,12 @@ async def test_a_wrong_token_is_denied_to_each_caller_without_a_pause(world, net
     assert world.ms <= 100 * network.login_ms
 
 
+async def test_a_silent_dial_does_not_hide_an_earlier_denial(network):
+    for network.state in ("denying", "silent"):
+        [error] = await asyncio.gather(*network.crowd(1, deadline_ms=200), return_exceptions=True)
+    assert isinstance(error, UnavailableError) and "earlier: wrong token" in str(error)
+
+
 async def test_a_shutdown_ends_the_waits_that_are_queued_for_a_connection(world, network):
     network.state = "silent"
     network.crowd(4)

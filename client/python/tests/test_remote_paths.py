@@ -22,6 +22,7 @@ from tenure._internal.rpc.dial import Dial
 from tenure._internal.rpc.nodes import Nodes
 from tenure._internal.rpc.pace import DialPermit
 from tenure._internal.rpc.process import process_stamp
+from tenure._internal.rpc.remote import RemoteConnection
 from tenure._internal.rpc.tls import TlsStream
 from test_aio import until
 
@@ -193,6 +194,29 @@ def test_the_connection_that_ends_a_silence_is_not_left_with_the_silent_ones(
         dead.stalled = dead.accepted
         assert client.owner("nobody's") is None
         assert logins and not any(node.is_left for node in logins)
+
+
+def test_a_silent_dial_does_not_hide_why_the_node_was_left(served, link, monkeypatch):
+    def quarantine(connection, reply):
+        reply.error, port.is_silent = UnavailableError("quarantined", status="QUARANTINED"), True
+        note(connection, reply)
+
+    port, note = link(), RemoteConnection.note
+    with Client(url_of(served, "%s:%d" % port.place), deadline_ms=20_000) as client:
+        client.hello()
+        monkeypatch.setattr(RemoteConnection, "note", quarantine)
+        with pytest.raises(UnavailableError, match="no answer; .*, earlier: quarantined"):
+            client.hello(deadline_ms=2000)
+
+
+def test_a_silent_login_at_a_socket_does_not_hide_an_earlier_refusal(served, fake):
+    def refuse_once(peer, number, *_):
+        if peer.number == 0:
+            peer.refuse(number, "UNAVAILABLE", "NO_LEADER")
+
+    fake.on_request = refuse_once
+    with pytest.raises(UnavailableError, match="no answer to hello; earlier: .*no_leader"):
+        Client(url_of(served, fake.path), deadline_ms=2000).hello()
 
 
 def test_the_callers_of_a_client_share_one_search(served, link):

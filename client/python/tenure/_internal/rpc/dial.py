@@ -244,11 +244,12 @@ class Dial:
             except StopIteration as end:
                 made: Login | TenureError = end.value or not_connected()  # It was interrupted.
             del self._pending[attempt]
+            if isinstance(made, TenureError):
+                pending.address.host.last_error = str(made)
             if isinstance(made, DeniedError) and not isinstance(made, UntrustedError):
                 return made  # Every other node would deny the token too, and count a wrong secret.
             if isinstance(made, TenureError):
                 self._failures.append((pending.address.host, made))
-                pending.address.host.dial_failure = str(made)
                 # A dial that is silent and then fails suggests a balancer that has given up on a
                 # dead node. Recording a failure makes the search dial again sooner.
                 if now_ns() - pending.begun_ns >= SILENCE_NS:
@@ -298,6 +299,6 @@ class Dial:
         deadline, so by itself it would report a distant node's refusal as silence."""
         reasons = dict.fromkeys(f"{host}: {error}" for host, error in self._failures)
         for host in self._nodes.hosts:
-            if (why := host.dial_failure) and f"{host}: {why}" not in reasons:
+            if (why := host.last_error) and f"{host}: {why}" not in reasons:
                 reasons[f"{host}, earlier: {why}"] = None
         return "; ".join(reasons)

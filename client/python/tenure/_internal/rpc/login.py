@@ -113,9 +113,10 @@ class TokenConnection(Connection):
 
 
 async def log_in_locally(
-    path: bytes, file: TokenFile, runtime: Runtime, deadline_ns: int
+    path: bytes, file: TokenFile, runtime: Runtime, deadline_ns: int, last_error: str
 ) -> Connection | TenureError:
-    """A connection to a unix socket that has logged in with the file's token."""
+    """A connection to a unix socket that has logged in with the file's token. If the deadline cuts
+    the login short, the error repeats the ``last_error`` of an earlier login."""
     if isinstance(used := file.read(), TenureError):
         return used
     if isinstance(connected := open_socket(path), TenureError):
@@ -131,5 +132,6 @@ async def log_in_locally(
         return connection
     connection.close()
     if now_ns() >= deadline_ns:
-        return UnavailableError("no answer to hello", status="NOT_CONNECTED")
+        earlier = last_error and f"; earlier: {last_error}"
+        return UnavailableError(f"no answer to hello{earlier}", status="NOT_CONNECTED")
     return hello.error or not_connected()

@@ -75,8 +75,8 @@ class Host:
         self.addresses: tuple[Address, ...] = ()
         self.failure = ""
         """Why a name has no addresses."""
-        self.dial_failure = ""
-        """Why an attempt here has last failed, unless the client has logged in anywhere since."""
+        self.last_error = ""
+        """Why the client last gave up a connection here. A login at any host clears it."""
         self.is_stale = True
         self._lookups: dict[tuple[int, int], threading.Thread] = {}  # the last of each process
         self._next_lookup_ns = 0
@@ -148,7 +148,7 @@ class Nodes:
         has found a leader replaces those whose silence has begun a search: their path may be dead.
         """
         for host in self.hosts:
-            host.dial_failure = ""
+            host.last_error = ""
         node = self._known.get((new.address, node_id))
         if node is not None and not (node.is_left or new.leaderless_ns):
             has_failed = 0 < node.asked_ns <= self.failed_ns - SILENCE_NS

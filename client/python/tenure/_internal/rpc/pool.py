@@ -24,7 +24,7 @@ from tenure._internal.rpc.call import retryable
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.handshakes import Handshakes
 from tenure._internal.rpc.login import TokenFile, log_in_locally
-from tenure._internal.rpc.process import fork_guard, process_stamp
+from tenure._internal.rpc.process import fork_guard, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.slots import Lane, Lanes, LaneSlots, Slot, lanes_of, open_files_max
 from tenure._internal.rpc.sockets import connection_count, open_socket
@@ -59,6 +59,7 @@ class Pool:
         self.waits = Waits()
         self._url = url
         self._token_file = None if url is None else TokenFile(url.token_file)
+        self._last_error = ""  # Of the last login at a unix socket that ended in time.
         self.runtime = runtime
         self._path = path
         self._lane_path = path  # ``connect`` may replace the path, and the lanes must stay.
@@ -136,8 +137,12 @@ class Pool:
         """A relative path becomes absolute once it has led to a node, so that a later change of
         directory cannot cut a holder off."""
         if self._url is not None and self._token_file is not None:
-            path = self._url.socket_path
-            return await log_in_locally(path, self._token_file, self.runtime, deadline_ns)
+            made = await log_in_locally(
+                self._url.socket_path, self._token_file, self.runtime, deadline_ns, self._last_error
+            )
+            if now_ns() < deadline_ns:
+                self._last_error = str(made) if isinstance(made, TenureError) else ""
+            return made
         if isinstance(connected := open_socket(self._path), TenureError):
             return connected
         connection = Connection(connected, self.runtime)
