@@ -20,7 +20,7 @@ from tenure import Client, UnavailableError, aio
 from tenure._internal.rpc.borrowers import Borrowers
 from tenure._internal.rpc.dial import Dial
 from tenure._internal.rpc.nodes import Nodes
-from tenure._internal.rpc.pace import DialPermit
+from tenure._internal.rpc.pace import DialPermit, Pace
 from tenure._internal.rpc.process import process_stamp
 from tenure._internal.rpc.remote import RemoteConnection
 from tenure._internal.rpc.tls import TlsStream
@@ -207,6 +207,14 @@ def test_a_silent_dial_does_not_hide_why_the_node_was_left(served, link, monkeyp
         monkeypatch.setattr(RemoteConnection, "note", quarantine)
         with pytest.raises(UnavailableError, match="no answer; .*, earlier: quarantined"):
             client.hello(deadline_ms=2000)
+
+
+def test_a_call_that_is_too_late_to_dial_learns_why_the_node_was_left():
+    nodes = Nodes([("127.0.0.1", 1), ("127.0.0.1", 2)])
+    left = nodes.hosts[1]
+    left.last_error = "quarantined"
+    text = str(Pace(nodes).error())
+    assert text.endswith(f"; {left}, earlier: quarantined") and text.count("earlier") == 1
 
 
 def test_a_silent_login_at_a_socket_does_not_hide_an_earlier_refusal(served, fake):

@@ -72,6 +72,9 @@ class Pace:
             return UnavailableError(text, status=error.status, detail=error.detail)
         hosts = ", ".join(map(str, self.nodes.hosts))
         text = f"{text}; the client's dials have no answer yet from {hosts}"
+        for host in self.nodes.hosts:
+            if why := host.last_error:
+                text += f"; {host}, earlier: {why}"
         return UnavailableError(text, status="NOT_CONNECTED")
 
     def note_answer(self) -> None:
