@@ -94,8 +94,12 @@ class Driver:
         await self.end_hastily(name)
 
     async def end(self, name, **options):
-        with contextlib.suppress(tenure.TenureError):
+        try:
             await self.holds.pop(name)[1](**options)
+        except tenure.UnknownError:
+            return say("out", name, "unknown")
+        except tenure.TenureError:
+            pass
         say("out", name)
 
 

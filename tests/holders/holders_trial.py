@@ -34,6 +34,7 @@ class Hold:
         self.overrun_s = None  # when a look first saw an example work without its lease
         self.is_confirmed = False  # whether a look has counted it as a holder
         self.ending_s = self.done_s = None  # of a hold that was ended while it was in
+        self.is_release_unknown = False
 
     def __repr__(self):
         return f"{self.id} ({self.state})"
@@ -56,6 +57,7 @@ class Hold:
             self.state, self.failure = "done", text
         elif self.state == "ending":
             self.state, self.done_s = "done", time.monotonic()
+            self.is_release_unknown = text == "unknown"
 
     def has_waited_enough(self):
         """On a slow machine the shorter wait may run out, which is no fault."""
@@ -178,8 +180,11 @@ class Trial:
             self.find(f"{hold.id} does NOT STOP", text)
 
     def judge_unreleased(self, hold, is_promised):
-        """A client that was cut off may still be looking for the cluster, and try in vain."""
-        has_tried = hold.done_s - hold.ending_s > RELEASE_S
+        """A client that was cut off may still be looking for the cluster, and try in vain. Its
+        keeper may fail sooner: if a failover gives up the release's connection, the keeper reports
+        UNKNOWN and, as the contract says, does not repeat the write."""
+        has_tried = (hold.done_s - hold.ending_s > RELEASE_S
+                     or hold.kind == "keeper" and hold.is_release_unknown)
         if is_promised or not has_tried:
             self.find(f"{hold.id} is NOT RELEASED", hold.loss or "its lease is still there")
 
