@@ -100,9 +100,9 @@ def depose_with_an_entry(cluster, leader, others):
     write_entries(leader, 1)  # a node's first write begins with an entry of its own
     cluster.digests()
     with leader.api() as api:
-        before = api.status()["last_index"]
         for node in others:
             node.pause()
+        before = api.status()["last_index"]  # an entry from before the pause may be replicated
         api.send("take", key="lost", owner="carol", ttl_ms=TTL_MS)
         wait_until(lambda: leader.status()["last_index"] > before, "the leader appends an entry")
         leader.pause()
