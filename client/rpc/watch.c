@@ -1,6 +1,7 @@
 /* The blocking watch calls. watch_stream.h parses what arrives, and retry.h decides when to
  * connect, send and pause. The retry state has no deadline, so that each tenure_watch_next()
  * continues where the last one stopped, however short its own deadline. */
+#include <sodium.h>
 #include <stdlib.h>
 
 #include "client/rpc/base/process.h"
@@ -198,17 +199,17 @@ static struct slice keep_text(char **out_copy, const char *text)
 
 bool client_read_resume(const char *text, struct buf *out_bytes)
 {
-    static const char digits[] = "0123456789abcdef";
     size_t len = strlen(text);
-    if (len == 0 || len % 2 != 0 || strspn(text, digits) != len) {
+    if (len == 0 || len % 2 != 0 || strspn(text, "0123456789abcdef") != len) {
         return false;
     }
-    for (size_t i = 0; i < len; i += 2) {
-        size_t high = (size_t)(strchr(digits, text[i]) - digits);
-        size_t low = (size_t)(strchr(digits, text[i + 1]) - digits);
-        buf_append_u8(out_bytes, (uint8_t)(high << 4 | low));
+    uint8_t *bytes = buf_reserve(out_bytes, len / 2);
+    if (bytes == NULL) {
+        return false;
     }
-    return !buf_overflown(out_bytes);
+    CHECK(sodium_hex2bin(bytes, len / 2, text, len, NULL, NULL, NULL) == 0);
+    buf_commit(out_bytes, len / 2);
+    return true;
 }
 
 /* --- what is seen ----------------------------------------------------------------------------- */
