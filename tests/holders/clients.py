@@ -156,11 +156,10 @@ def libraries(bed, address, is_quick):
                  LD_LIBRARY_PATH=bed.build)
     for name, command in python_commands(bed, is_quick):
         yield driver(name, KINDS, *command, **python_environment(bed))
-    if os.path.isdir(f"{bed.source}/client/go"):
-        try:  # Its locks are always fair, and it has no keeper.
-            yield driver("go", KINDS[1:5], go_program(f"{HERE}/go_driver", ".", "driver"))
-        except Unusable as reason:
-            leave_out("the Go client", reason)
+    try:  # Its locks are always fair, and it has no keeper.
+        yield driver("go", KINDS[1:5], go_program(f"{HERE}/go_driver", ".", "driver"))
+    except Unusable as reason:
+        leave_out("the Go client", reason)
 
 
 def embedded(bed):
@@ -234,13 +233,10 @@ def examples(bed):
 
 
 def node_library(bed, hosts):
-    """The Node.js example is a library too, except in releases before 0.5.0."""
-    path = f"{bed.source}/client/examples/http/lock.mjs"
-    with open(path, encoding="utf-8") as source:
-        is_library = "\nexport " in source.read()
+    path = f"{bed.source}/client/node/tenure.mjs"
     if not shutil.which("node"):
         leave_out("Node.js", "`scripts/setup --node` installs it")
-    elif is_library:
+    else:
         urls = [f"https://{host}:{HTTP_PORT}" for host in hosts]
         command = ["node", f"{HERE}/driver.mjs", path, bed.token_file, *urls]
         yield Driver("node", KINDS[1:5], Process(bed, "node", command, {}))

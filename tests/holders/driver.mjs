@@ -1,5 +1,5 @@
-// The driver of the Node.js example; README.md has its protocol.
-// Arguments: the path of lock.mjs, the token file, and the URLs.
+// The driver of the Node.js client; README.md has its protocol.
+// Arguments: the path of tenure.mjs, the token file, and the URLs.
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 

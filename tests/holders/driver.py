@@ -58,8 +58,6 @@ class Driver:
         options = {"on_lost": lambda _: say("lost", name), **times}
         if kind == "keeper":
             return await self.keep(name, key, **times)
-        if kind == "quota" and "permits" not in inspect.signature(client.lock).parameters:
-            return await self.keep(name, name, permits=permits, **times)  # before 0.4.0
         lock = {
             "lock": lambda: client.lock(key, **options),
             "fair": lambda: client.lock(key, fair=True, **options),

@@ -1,5 +1,5 @@
-"""The programs in client/examples/http against a real node, through TLS: each locks, renews, stops
-its work after a loss, and takes part in an election."""
+"""The programs in client/examples/http, and one on the Node.js client, against a real node through
+TLS: each locks, renews, stops its work after a loss, and takes part in an election."""
 import contextlib
 import os
 import shutil
@@ -13,6 +13,8 @@ from http_api import HTTP, port_of
 from http_examples import EXAMPLES, Example, needs, slow_replies
 
 TTL_S = 5
+NODE_CLIENT = os.path.join(EXAMPLES, "../../node/tenure.mjs")
+NODE_LOCK = os.path.join(os.path.dirname(os.path.abspath(__file__)), "node_lock.mjs")
 
 
 def play(cluster, command, work):
@@ -95,7 +97,7 @@ def case_json_example_go():
 def case_json_example_node():
     needs("node")
     with Cluster(1, options=HTTP) as cluster:
-        play(cluster, ["node", os.path.join(EXAMPLES, "lock.mjs")], lambda seconds: [str(seconds)])
+        play(cluster, ["node", NODE_LOCK], lambda seconds: [str(seconds)])
 
 
 @pytest.mark.time_bound
@@ -108,7 +110,7 @@ def case_json_example_node_blocked():
             file.write("console.log = (word) => word === 'stopped' && Atomics.wait("
                        f"new Int32Array(new SharedArrayBuffer(4)), 0, 0, {TTL_S * 1000});")
         done = subprocess.run(
-            ["node", "--require", blocker, os.path.join(EXAMPLES, "lock.mjs"), "lock", "job", "0"],
+            ["node", "--require", blocker, NODE_LOCK, "lock", "job", "0"],
             env={"PATH": os.environ["PATH"], "TENURE_TOKEN_FILE": cluster.token_file(),
                  "TENURE_TTL_MS": str(TTL_S * 1000),
                  "TENURE_HTTP": f"http://127.0.0.1:{port_of(cluster.nodes[0])}"},
@@ -120,7 +122,7 @@ def case_json_example_node_slow_link():
     """The client repeats a write after 1 s, and still learns the index from the first answer."""
     needs("node")
     with Cluster(1, options=HTTP) as cluster, slow_replies(port_of(cluster.nodes[0]), 1.1) as port:
-        command = ["node", os.path.join(EXAMPLES, "lock.mjs"), "lock", "job", "600"]
+        command = ["node", NODE_LOCK, "lock", "job", "600"]
         environment = {"PATH": os.environ["PATH"], "TENURE_TOKEN_FILE": cluster.token_file(),
                        "TENURE_TTL_MS": "60000", "TENURE_HTTP": f"http://127.0.0.1:{port}"}
         with Example(cluster, command, environment) as holder, cluster.nodes[0].api() as api:
@@ -166,7 +168,7 @@ def case_json_example_node_imported():
         ports = free_port(), free_port(), port_of(cluster.nodes[0])
         for number, port in enumerate(ports, 1):
             program = program.replace(f"node{number}:7421", f"localhost:{port}")
-        os.symlink(os.path.join(EXAMPLES, "lock.mjs"), f"{cluster.folder}/lock.mjs")
+        os.symlink(NODE_CLIENT, f"{cluster.folder}/lock.mjs")
         shutil.copy(cluster.token_file(), f"{cluster.folder}/app.token")
         with open(f"{cluster.folder}/main.mjs", "w", encoding="utf-8") as file:
             file.write(program + NODE_PROGRAM)
