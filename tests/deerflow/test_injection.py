@@ -155,10 +155,10 @@ def test_factory_of_the_e2b_ledger_gives_ours_and_refuses_other_urls():
 def test_e2b_gateway_boots_only_where_its_ledger_can_be_kept(monkeypatch):
     use = f"{E2B}:E2BSandboxProvider"
     assert boot(monkeypatch, section(), use) == []
-    with MemoryNode() as old, monkeypatch.context() as patch:
+    with MemoryNode() as refusing, monkeypatch.context() as patch:
         patch.setattr("tenure.testing.request.METHODS", frozenset(("hello",)))
-        config = section(redis_url=f"tenure+unix://{old.socket_path}")
-        assert "upgrade all Tenure nodes" in str(boot(monkeypatch, config, use))
+        config = section(redis_url=f"tenure+unix://{refusing.socket_path}")
+        assert "withdraw" in str(boot(monkeypatch, config, use))
         assert boot(monkeypatch, config) == []
     monkeypatch.setitem(sys.modules, f"{E2B}.capacity.redis", type(sys)("of another shape"))
     assert "Tenure does not know" in str(boot(monkeypatch, section(), use))

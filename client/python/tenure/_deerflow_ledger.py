@@ -141,7 +141,7 @@ class CapacityLedger:
         self._client.close()
 
     def check_cluster(self) -> None:
-        """Raises IncompatibleError if the cluster has no permits. It changes no lease."""
+        """Raises DeniedError if this client may not write the ledger. It changes no lease."""
         self._client.withdraw(_SLOTS)
 
     @contextlib.contextmanager

@@ -50,14 +50,6 @@ def test_forked_children_with_one_pid_have_their_own_owners():
     assert len(set(as_pid_1("os.getpid = lambda: 1\n" + FORK))) == 3
 
 
-def test_a_pickle_of_the_first_release_loses_its_owner():
-    client = Client()
-    vars(client).update(vars(vars(client).pop("_core")))
-    del client._generated
-    client._made_owners = {(0, os.getpid()): "old"}
-    assert pickle.loads(pickle.dumps(client)).owner_id != "old"
-
-
 def test_a_pickle_keeps_an_owner_that_was_given_and_no_connection(client):
     assert client.take("box", ttl_ms=60_000).ok
     with pickle.loads(pickle.dumps(client)) as loaded:

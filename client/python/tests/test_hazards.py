@@ -478,14 +478,14 @@ def test_c12_a_lease_that_lapsed_is_taken_again_by_the_same_client(client: Clien
 # --- U6: client and node of different versions ---
 
 
-def test_u6_an_older_node_is_incompatible_in_words(fake: FakeNode) -> None:
-    def older(peer: Peer, number: int, method: str, names: dict[str, Any]) -> None:
+def test_u6_a_method_that_the_node_lacks_is_incompatible_in_words(fake: FakeNode) -> None:
+    def refuse(peer: Peer, number: int, method: str, names: dict[str, Any]) -> None:
         peer.write(1, number, {
             "code": "INCOMPATIBLE", "status": "INCOMPATIBLE", "field": "method", "value": method,
             "message": "versions or clusters that cannot work together",
             "rule": "is no method of protocol version 0"}, None)
 
-    fake.on_request = older
+    fake.on_request = refuse
     with Client(fake.path) as client, pytest.raises(IncompatibleError) as caught:
         client.renew_all(ttl_ms=10)
     assert "renew_all" in str(caught.value)

@@ -1,4 +1,4 @@
-"""The package's imports point down, and what released versions imported or pickled still works."""
+"""The package's imports point down, and documented imports and stored pickles work."""
 
 import ast
 import graphlib

@@ -110,7 +110,7 @@ async def test_the_last_leaves_a_live_owner_its_sandbox_and_does_not_wait_long(w
     await fleet.backend.plant()
     last = await fleet.pool()
 
-    async def renew():  # as a pool of an older release does
+    async def renew():  # a live owner that is no pool of this fleet
         while await fleet.peer.claim(ID, ttl_ms=TTL_MS):
             await asyncio.sleep(1)
     asyncio.create_task(renew())
@@ -180,15 +180,15 @@ async def test_a_turn_that_the_shutdown_ends_counts_as_use(world, fleet):
     assert fleet.stops == [(70_000, ID)]
 
 
-@pytest.mark.parametrize("is_older", [False, True], ids=["new", "older-release"])
-async def test_a_turn_after_the_handover_restarts_the_idle_time(world, fleet, is_older):
+@pytest.mark.parametrize("is_left", [False, True], ids=["discarded", "record-left"])
+async def test_a_turn_after_the_handover_restarts_the_idle_time(world, fleet, is_left):
     leaving, other = await fleet.pool(), await fleet.pool()
     await warm(leaving)
     await world.at(50_000)
     await leaving.shutdown(stop=False)
-    await (fleet.peer.take(ID, ttl_ms=TTL_MS) if is_older else warm(other))
+    await (fleet.peer.take(ID, ttl_ms=TTL_MS) if is_left else warm(other))
     await crash(other)
-    await world.at(50_000 if is_older else 50_001 + TTL_MS)
+    await world.at(50_000 if is_left else 50_001 + TTL_MS)
     await fleet.pool(idle_timeout_ms=20_000)
     await world.at(70_000)
     assert await fleet.owner() and not fleet.stops

@@ -208,18 +208,6 @@ async def test_any_text_is_a_user_of_its_own(bed):
 
 
 @async_face
-async def test_a_cluster_without_permits_gets_no_sandbox_but_serves_pools_without_limits(bed):
-    with pytest.MonkeyPatch.context() as patch:
-        request = tenure.testing.request
-        patch.setattr(request, "METHODS", request.METHODS - {"acquire", "withdraw", "describe"})
-        patch.delitem(request._REQUEST_PARAMETERS, b"!permits")
-        with pytest.raises(tenure.IncompatibleError, match="acquire"):
-            await bed.pool(fleet_capacity=1).acquire(*PAIR)
-        assert not bed.backend.instances and bed.lease() is None
-        assert await bed.pool().acquire(*PAIR)
-
-
-@async_face
 async def test_a_crowd_on_three_gateways_never_exceeds_a_limit(bed):
     pools, users = [bed.pool(user_capacity=2, fleet_capacity=4) for _ in range(3)], {}
 
