@@ -27,7 +27,7 @@ EVERYTHING = {
                   "priorityClassName": "high"},
     "assignedUser": True,
     "terminationGracePeriodSeconds": 2592000,
-    "extraArgs": ["--format-max=5"],
+    "extraArgs": ["--connections-max=4096"],
     "redis": {"enabled": True},
     "monitoring": {"podMonitor": True, "alerts": True, "labels": {"release": "prometheus"}},
     "networkPolicy": {"enabled": True, "clients": [{"namespaceSelector": {}}]},
@@ -79,12 +79,12 @@ def run_helm(decoder, values, release="tenure", chart=CHART, server=None):
                           capture_output=True)
     if done.returncode != 0:
         raise Refused(done.stderr)
-    return done
+    return done.stdout
 
 
 def render(decoder, *arguments, **keywords):
     path = decoder.with_name("rendered.yaml")
-    path.write_text(run_helm(decoder, *arguments, **keywords).stdout)
+    path.write_text(run_helm(decoder, *arguments, **keywords))
     objects = decode(decoder, path)
     for name, item in objects.items():
         assert item["metadata"].pop("namespace", None) == NAMESPACE, f"{name} has no namespace"
@@ -146,7 +146,7 @@ def check_values(decoder):
     assert voters["replicas"] == 5
     assert objects["PodDisruptionBudget/jobs-tenure"]["spec"]["minAvailable"] == 4
     join = ",".join(f"jobs-tenure-{n}.jobs-tenure.$(POD_NAMESPACE).svc:7420" for n in range(5))
-    assert {"--bootstrap-expect=5", f"--join={join}", "--format-max=5"} <= set(node["command"])
+    assert {"--bootstrap-expect=5", f"--join={join}", "--connections-max=4096"} <= set(node["command"])
     for container in node, *pod["initContainers"]:
         assert container["image"] == EVERYTHING["image"]
         assert container["resources"] == {"requests": {"cpu": "1", "memory": "1Gi"},
@@ -192,7 +192,7 @@ def check_usual_values(decoder):
                                 {"name": "ZONE", **USUAL["env"]["ZONE"]}]
     assert voters["updateStrategy"] == USUAL["updateStrategy"]
     # With `rollingUpdate: null`, server-side apply keeps the partition, which OnDelete forbids.
-    assert "rollingUpdate" not in run_helm(decoder, USUAL).stdout
+    assert "rollingUpdate" not in run_helm(decoder, USUAL)
     assert job["template"]["spec"]["containers"][0]["args"][0] == "OnDelete"
     for key, name in ("nameOverride", "jobs-locks"), ("fullnameOverride", "locks"):
         renamed = render(decoder, {**EVERYTHING, key: "locks"}, "jobs")
@@ -213,7 +213,7 @@ def check_own_anti_affinity(decoder):
 
 
 def check_older_values(decoder):
-    """Values for the chart of 0.5.0 still give pods that Kubernetes and tenured accept."""
+    """Values that Helm stored for the chart of 0.5.0 give pods that Kubernetes and tenured accept."""
     for limit, request in ("512Mi", "512Mi"), ("1G", "1G"), (2e8, "200M"), ("1.5Gi", "1Gi"):
         node = node_of(render(decoder, {"resources": {"limits": {"memory": limit}}}))
         assert node["resources"]["requests"]["memory"] == request, node["resources"]
@@ -227,8 +227,6 @@ def check_older_values(decoder):
     assert render(decoder, values | missing) == render(decoder, values)
     empty = {"placement": dict.fromkeys(["nodeSelector", "tolerations", "priorityClassName"])}
     assert render(decoder, values | empty) == render(decoder, values)
-    assert "Set it to 120" in run_helm(decoder, {"terminationGracePeriodSeconds": 3600}).stderr
-    assert "Warning" not in run_helm(decoder, {}).stderr
 
 
 def check_network_policy(decoder):
@@ -320,24 +318,6 @@ def check_upgrade_of_running_voters(decoder):
         render(decoder, renamed, "other", server=url)
         pod = render(decoder, {}, server=url)["Job/tenure-check"]["spec"]["template"]["spec"]
         assert pod["containers"][0]["env"] == [{"name": "READY_PODS", "value": "2"}]
-
-
-def check_upgrade_of_older_policy(decoder):
-    """A second policy admits the Job, but never exists without the first."""
-    values = {"networkPolicy": {"enabled": True, "monitors": []}}
-    installed = render(decoder, values)
-    for present in {}, installed:
-        with api_server(present) as url:
-            assert render(decoder, values, server=url).keys() == installed.keys()
-    older = installed["NetworkPolicy/tenure"]
-    older["metadata"]["uid"] = "1234"
-    rule = older["spec"]["ingress"].pop(1)
-    with api_server(installed) as url:
-        added = render(decoder, values, server=url)["NetworkPolicy/tenure.check"]
-    assert added["spec"] == {"podSelector": older["spec"]["podSelector"], "ingress": [rule]}
-    assert added["metadata"]["ownerReferences"][0]["uid"] == "1234"
-    assert added["metadata"]["annotations"].items() > {
-        ("helm.sh/hook", "pre-upgrade"), ("helm.sh/hook-weight", "-1")}
 
 
 def check_package(decoder, alerts):

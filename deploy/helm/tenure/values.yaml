@@ -52,7 +52,7 @@ updateStrategy:
 # passes the disruption budget at once if this is longer than its own limit for a drain.
 terminationGracePeriodSeconds: 120 # at least 60
 
-extraArgs: [] # further options of tenured, such as [--format-max=5]
+extraArgs: [] # further options of tenured, such as [--connections-max=4096]
 env: {} # such as {TZ: UTC, ZONE: {valueFrom: ...}}; extraArgs can refer to $(ZONE)
 volumes: [] # such as a Secret with your own certificate
 volumeMounts: []

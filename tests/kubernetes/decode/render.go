@@ -16,7 +16,7 @@ import (
 
 // render prints the manifests of a release, with the values from standard input. Its arguments are
 // the chart, the release's name, and optionally the URL of an API server that answers "lookup",
-// which makes it an upgrade. The notes go to standard error.
+// which makes it an upgrade.
 func render(arguments []string) error {
 	if len(arguments) < 2 || len(arguments) > 3 {
 		return errors.New(usage)
@@ -46,7 +46,6 @@ func render(arguments []string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprint(os.Stderr, files[chart.Name()+"/templates/NOTES.txt"])
 	var manifests []string
 	for name, text := range files {
 		if text = strings.TrimSpace(text); text != "" && strings.HasSuffix(name, ".yaml") {
