@@ -11,7 +11,7 @@ var (
 	ErrUnavailable  = errors.New("tenure: unavailable")     // certainly not done; may be repeated
 	ErrUnknown      = errors.New("tenure: outcome unknown") // may have been done
 	ErrDenied       = errors.New("tenure: denied")          // no right, or an untrusted certificate
-	ErrIncompatible = errors.New("tenure: incompatible")    // the cluster is too old for the call
+	ErrIncompatible = errors.New("tenure: incompatible")    // the node does not support the call
 	ErrInternal     = errors.New("tenure: internal error")  // a node's bug or broken disk; not done
 	ErrRefused      = errors.New("tenure: refused")         // any *Refusal
 	ErrLost         = errors.New("tenure: lease lost")      // no longer certain to be the caller's

@@ -38,7 +38,7 @@ void keeper_wake(struct tenure_keeper *keeper)
     sleeper_wake(&keeper->notifier_sleeper);
 }
 
-/* Released programs rely on the size of struct tenure_event, so the cause stands behind it. */
+/* The size of struct tenure_event is part of the ABI, so the cause is stored after it. */
 struct explained_event {
     struct tenure_event event;
     const char *cause;

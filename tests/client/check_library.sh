@@ -1,6 +1,6 @@
 #!/bin/sh
 # What an installed library shows: the functions that its installed headers declare, no other name,
-# to C11 and C++ alike; and the soname that programs of the first release ask for.
+# to C11 and C++ alike; and the soname that linked programs ask for.
 # usage: check_library.sh PACKAGE HEADER...    PKG_CONFIG_PATH says where it is installed
 set -eu
 package=$1

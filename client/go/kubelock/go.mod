@@ -4,6 +4,8 @@ go 1.21
 
 // Go raises a user's versions to these, so they are as old as Go 1.21. The tests need newer ones,
 // and are therefore a module of their own, in tests/go/kubelock.
+// A replace directive supplies the client, so its version here selects nothing. Do not raise it:
+// every user would have to update their go.mod.
 require (
 	k8s.io/apimachinery v0.28.0
 	k8s.io/client-go v0.28.0

@@ -59,7 +59,7 @@ struct dial_result {
 /* Continues the search. Returns DEADLINE if `deadline_ns` has passed or one of `interrupt_fds` (0:
  * none) is readable; it may then be called again. Any other status is final: OK with *out_result;
  * DENIED for a wrong token, or if no node's certificate is trusted; INCOMPATIBLE if every node is
- * of another cluster or too old; OVERLOADED; or NOT_CONNECTED. */
+ * of another cluster or answers INCOMPATIBLE; OVERLOADED; or NOT_CONNECTED. */
 NODISCARD enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrupt_fds[2],
                                struct dial_result *out_result);
 
