@@ -1,7 +1,6 @@
 // Prints what the package "released" offers and "tenure-client" does not, one finding a line.
 // Copy it to a project that has both, and lock.mjs. Its argument is a node_modules with
 // TypeScript 4.8, the oldest that must accept the declarations.
-// Without that argument, the declarations are not compared.
 import { readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname } from "node:path";
@@ -13,7 +12,7 @@ import * as example from "./lock.mjs";
 process.chdir(dirname(process.argv[1]));
 const require = createRequire(process.argv[1]);
 const tools = process.argv[2];
-const ts = tools && require(`${tools}/typescript`);
+const ts = require(`${tools}/typescript`);
 
 function compareValues(where, module) {
   for (const [name, old] of Object.entries(released)) {
@@ -83,7 +82,5 @@ function compareDeclarations(module) {
 compareValues("the package", present);
 compareValues("lock.mjs", example);
 checkEntryPoints();
-if (tools) {
-  compareDeclarations(ts.ModuleKind.CommonJS); // finds them by `types`
-  compareDeclarations(ts.ModuleKind.Node16); // by `exports`
-}
+compareDeclarations(ts.ModuleKind.CommonJS); // finds them by `types`
+compareDeclarations(ts.ModuleKind.Node16); // by `exports`

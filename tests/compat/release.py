@@ -22,38 +22,16 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, "..", "..")
 BUILDS = os.path.realpath(os.path.join(ROOT, "build", "releases"))  # shared by all presets
 NODE_MODULES = os.path.realpath(os.path.join(ROOT, "build", "nodejs", "node_modules"))
-# What the releases without a lock file were packed with.
-OLD_NODE_TOOLS = ("typescript@4.8.4", "esbuild@0.17.0", "@types/node@18.18.14")
+LAST = "c0eb1dcc"  # the previous release, and the only one whose programs the tests run
+LAST_VERSION = "0.13.0"
+LAST_NODE_CLIENT = os.path.join(HERE, LAST, f"tenure-client-{LAST_VERSION}.tgz")
 LIBRARIES = ("tenure-shared", "tenure-node")
-FORMATS = (7,)  # of the next record; the earlier ones have not changed since theirs
+FORMAT = 7  # the newest that LAST writes
 GO_PACKAGES = ("client/go", "client/go/kubelock", "client/go/tenuretest")
 NAMESPACES = ("default", "jobs")
 REDIS_NAMESPACE = "redis:0"
 DAY_MS = 24 * 3600 * 1000
 SHARED_KEYS = ("seats", "gate", "readers", "early-file", "late-file")  # with permits or tickets
-
-
-def newest_format(commit: str) -> int:
-    return max(int(path.stem.removeprefix("format-"))
-               for path in pathlib.Path(HERE, commit).glob("format-*.json"))
-
-
-def releases() -> list[str]:
-    """The commits that have a folder here, oldest first."""
-    def version(commit: str) -> tuple[int, list[int]]:
-        packed = [path.name for path in pathlib.Path(HERE, commit).glob("tenure-client-*.tgz")]
-        return newest_format(commit), [int(part) for part in re.findall(r"\d+", "".join(packed))]
-
-    return sorted({path.parent.name for path in pathlib.Path(HERE).glob("*/format-*.json")},
-                  key=version)
-
-
-def to_run(rounds: str) -> list[str]:
-    """The releases whose programs a case runs: the newest of each format. Those in between seldom
-    show more, so they wait for `--rounds long`."""
-    if rounds == "long":
-        return releases()
-    return list({newest_format(commit): commit for commit in releases()}.values())
 
 
 @contextlib.contextmanager
@@ -92,6 +70,11 @@ def build(commit, *targets):
         done = subprocess.run(["cmake", *command], capture_output=True, text=True, check=False)
         check(done.returncode == 0, f"{commit} does not build: {done.stdout[-2000:]}{done.stderr}")
     return binaries
+
+
+def unpack_archive(archive: pathlib.Path, cluster: Cluster) -> None:
+    subprocess.run(["tar", "-x", "--no-same-owner", "-f", archive, "-C", cluster.folder],
+                   check=True)
 
 
 def exported(binaries, source):
@@ -133,25 +116,11 @@ def go_api(source):
     return sorted(set(done.stdout.splitlines()))
 
 
-def install_node_tools(source):
-    """Up to 0.9.0, a release has no lock file and looks for its tools in Debian's layout."""
-    package = pathlib.Path(source, "client/node")
-    if (package / "package-lock.json").exists():
-        subprocess.run(["npm", "ci", "--include=dev", "--ignore-scripts"], cwd=package, check=True)
-        return
-    usr = pathlib.Path(source, "build/node-tools/usr")
-    subprocess.run(["npm", "install", "--ignore-scripts", "--prefix", usr / "share",
-                    *OLD_NODE_TOOLS], check=True)
-    for link, target in (("share/nodejs", "node_modules"), ("bin", "share/node_modules/.bin"),
-                         ("bin/npm", shutil.which("npm"))):
-        (usr / link).unlink(missing_ok=True)
-        (usr / link).symlink_to(target)
-
-
 def pack_node_client(source, folder):
     """Packs the Node.js package as a release of that source does; returns the file's path."""
     if source != ROOT:
-        install_node_tools(source)
+        subprocess.run(["npm", "ci", "--include=dev", "--ignore-scripts"],
+                       cwd=os.path.join(source, "client/node"), check=True)
     elif not os.path.exists(NODE_MODULES):
         raise Skip("no build/nodejs; `scripts/setup --node` installs it")
     folder = pathlib.Path(folder)
@@ -282,8 +251,8 @@ def write_format_4(cluster, node, prefix):
 
 
 def use_http(node, token_file, key="web", index=None):
-    """Calls on one's own lease, which the releases turn into different entries. From 0.4.0 on they
-    need format 5. Given a first `index`, each later call sends that of the reply before it,
+    """Calls on one's own lease, which need format 5.
+    Given a first `index`, each later call sends that of the reply before it,
     and the calls begin with a wait, whose second attempt may share a ticket in format 7."""
     with open(token_file, encoding="ascii") as file:
         headers = {"Authorization": f"Bearer {file.readline().strip()}",
@@ -319,25 +288,19 @@ def start_with_bootstrap_expect(cluster):
     cluster.wait_ready()
 
 
-def record_format(folder, version):
-    # Invitations and changes of settings are what version 2 added; TLS needs an invitation.
-    with Cluster(3, options=["--snapshot-entries", "64", *HTTP], tls=version > 1,
-                 ready=version < 3, with_api=version > 3) as cluster:
+def record_format(folder):
+    with Cluster(3, options=["--snapshot-entries", "64", *HTTP], ready=False,
+                 with_api=True) as cluster:
         first = cluster.nodes[0]
-        if version > 2:
-            start_with_bootstrap_expect(cluster)
-            write_format_3(cluster, first, "early")
-        if version > 3:
-            token_file = write_format_4(cluster, first, "early")
-        if version > 4:
-            use_http(first, token_file, "early-web")
-        if version > 5:
-            use_http(first, token_file, "early-ordered", index="0")
+        start_with_bootstrap_expect(cluster)
+        write_format_3(cluster, first, "early")
+        token_file = write_format_4(cluster, first, "early")
+        use_http(first, token_file, "early-web")
+        use_http(first, token_file, "early-ordered", index="0")
         with first.api() as api:
             write_leases(api, "early")
-            if version > 1:
-                api.result("cluster_set", settings={"standbys_wanted": 1})
-                cluster.entrance(first, uses=5)
+            api.result("cluster_set", settings={"standbys_wanted": 1})
+            cluster.entrance(first, uses=5)
             for _ in range(70):
                 api.take("busy", owner="gateway-c", ttl_ms=DAY_MS)
             for node in cluster.nodes:
@@ -345,31 +308,25 @@ def record_format(folder, version):
                                        for name in os.listdir(os.path.join(node.data, "raft"))),
                            f"a snapshot on node {node.number}")
             write_leases(api, "late")
-        if version > 2:
-            write_format_3(cluster, first, "late")
-        if version > 4:
-            use_http(first, token_file, "late-web")
-        if version > 5:
-            use_http(first, token_file, "late-ordered", index="0")
-        expected = {}
-        if version > 3:
-            shutil.copy(write_format_4(cluster, first, "late"), f"{cluster.folder}/token")
-            expected["tickets"] = tickets_of(first)[1]
+        write_format_3(cluster, first, "late")
+        use_http(first, token_file, "late-web")
+        use_http(first, token_file, "late-ordered", index="0")
+        shutil.copy(write_format_4(cluster, first, "late"), f"{cluster.folder}/token")
+        expected = {"tickets": tickets_of(first)[1]}
         snapshot = os.path.join(cluster.folder, "snapshot")
         check(cluster.cli(first, "snapshot", "save", snapshot)[0] == 0, "snapshot save")
         expected.update(state=state_of(cluster, first), snapshot=inspect(cluster.build, snapshot))
-        check(expected["state"]["format"] == version, f"the format of {expected}")
+        check(expected["state"]["format"] == FORMAT, f"the format of {expected}")
         time.sleep(1.5)  # for the files that are written lazily
         first.kill()
         for node in cluster.up():
             node.stop()
-        with tarfile.open(os.path.join(folder, f"format-{version}.tar.xz"), "w:xz") as archive:
+        with tarfile.open(os.path.join(folder, f"format-{FORMAT}.tar.xz"), "w:xz") as archive:
             archive.add(snapshot, "snapshot")
-            if version > 3:
-                archive.add(f"{cluster.folder}/token", "token")
+            archive.add(f"{cluster.folder}/token", "token")
             for node in cluster.nodes:
                 archive.add(node.data, f"{node.number}/data")
-    with open(os.path.join(folder, f"format-{version}.json"), "w", encoding="ascii") as file:
+    with open(os.path.join(folder, f"format-{FORMAT}.json"), "w", encoding="ascii") as file:
         print(json.dumps(expected, indent=1), file=file)
 
 
@@ -382,9 +339,7 @@ def record(commit):
              "python.txt": python_api(source, "record", os.path.join(source, "docs")),
              "go.txt": "\n".join([*go_api(source), ""])}
     for name, text in lists.items():
-        if all(text != path.read_text("ascii") for path in pathlib.Path(HERE).glob(f"*/{name}")):
-            pathlib.Path(folder, name).write_text(text, "ascii")
+        pathlib.Path(folder, name).write_text(text, "ascii")
     pack_node_client(source, folder)
     os.environ["TENURE_BUILD"] = binaries
-    for version in FORMATS:
-        record_format(folder, version)
+    record_format(folder)

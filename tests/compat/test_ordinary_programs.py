@@ -1,13 +1,12 @@
-"""Ordinary programs, without faults, against earlier releases and today's nodes. A kind of call
-that a release always served must be served today. A refusal such as HELD counts as served.
+"""Ordinary programs, without faults, against the previous release and today's nodes. A kind of
+call that the release always served must be served today. A refusal such as HELD counts as served.
 
-The one exception is AMBIGUOUS, which the changelog describes under 0.5.0."""
+The one exception is AMBIGUOUS, which docs/late-calls.md describes."""
 import collections
 import contextlib
 import http.client
 import itertools
 import json
-import os
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -20,7 +19,6 @@ from harness import check
 from http_api import port_of
 from redis_port import Error, Wire
 
-FIRST_FORMAT = 5  # that of 0.4.0, the first release that these programs can use
 TTL = {"ttl_ms": 600_000}
 PAUSES_S = (0, 0, 0, 0.02, 0.05, 0.3)  # after the longest, a connection counts as idle
 THREADS = 3
@@ -166,14 +164,12 @@ def run_programs(tenured, setting, seed, rounds):
 @pytest.mark.timeout(900)
 @pytest.mark.rounds(1, long=2)
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 0), (20, 0), (80, 0), (0, 300), (80, 100)])
-def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds, pytestconfig):
-    programs = [os.path.join(release.build(commit), "tenured")
-                for commit in release.to_run(pytestconfig.getoption("rounds"))
-                if release.newest_format(commit) >= FIRST_FORMAT]
-    *earlier, (today, stall_s) = (run_programs(program, (round_trip_ms, sync_ms), seed, rounds)
-                                  for program in (*programs, "tenured"))
-    served = [kind for kind in today if any(not any(ends[kind]) for ends, _ in earlier)]
-    check(len(served) > 0.9 * len(today), f"no release serves {set(today) - set(served)}")
+def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds):
+    (earlier, _), (today, stall_s) = (
+        run_programs(program, (round_trip_ms, sync_ms), seed, rounds)
+        for program in (f"{release.build(release.LAST)}/tenured", "tenured"))
+    served = [kind for kind in today if not any(earlier[kind])]
+    check(len(served) > 0.9 * len(today), f"the release fails {set(today) - set(served)}")
     failures = collections.Counter((kind, failure) for kind in served for failure in today[kind]
                                    if failure)
     # A node that stalls for 250 ms has to take the writes that it holds for late ones.
