@@ -29,7 +29,7 @@ jobs:
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
-        with: {fetch-depth: 0} # the compatibility tests build earlier releases
+        with: {fetch-depth: 0} # the compatibility tests build the previous release
       # Debian 12's Go is too old for the client, and its Node.js for some Redis libraries.
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", cache: false}

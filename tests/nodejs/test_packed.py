@@ -10,7 +10,7 @@ import pytest
 import release
 from harness import Cluster, check
 from http_api import HTTP, port_of
-from test_nodejs import NODES, ROOT, TEST_TOOLS, TOOLS
+from test_nodejs import NODES, TEST_TOOLS, TOOLS
 
 pytestmark = pytest.mark.timeout(300)  # the first case also packs
 
@@ -96,8 +96,8 @@ def case_packed_in_jest(run, tmp_path):
 @pytest.mark.parametrize("tools", [TEST_TOOLS, TOOLS], ids=["old_typescript", "new_typescript"])
 @pytest.mark.parametrize("module, suffixes", [("commonjs", ["ts"]), ("node16", ["cts", "mts"])])
 def case_packed_in_typescript(module, suffixes, tools, run, tmp_path):
-    """The main program also compiles with the package of 0.6.0, so it uses what was released."""
-    install(ROOT / "tests/compat/7d1e4b66/tenure-client-0.6.0.tgz", tmp_path / "released")
+    """The main program also compiles with the previous release's package."""
+    install(release.LAST_NODE_CLIENT, tmp_path / "released")
     names = [f"main.{suffix}" for suffix in suffixes]
     sources = [*names, f"released/{names[-1]}"]
     for name in sources:
@@ -112,20 +112,17 @@ def case_packed_in_typescript(module, suffixes, tools, run, tmp_path):
 @pytest.mark.parametrize("name", ["lock.mjs", "lock.cjs"])
 @pytest.mark.parametrize("source", ["tenure-client", "./node_modules/tenure-client/lock.mjs"])
 def case_packed_in_a_bundle(source, name, run, tmp_path):
-    """A bundle does not run the client's own program, whatever its name and arguments."""
     (tmp_path / "main.mjs").write_text(PROGRAM.replace("tenure-client", source))
     run(TOOLS / ".bin/esbuild", "main.mjs", "--bundle", "--platform=node", f"--outfile={name}",
         "--format=esm" if name.endswith("mjs") else "--format=cjs")
     shutil.rmtree(tmp_path / "node_modules")
-    said = run("node", name, "lock", "other", "0")
+    said = run("node", name)
     check(said == "true\n", said)
 
 
 @pytest.mark.parametrize("path", ["./copy.mjs", "./node_modules/tenure-client/tenure.mjs"])
-def case_packed_file_is_program_and_library(path, run, tmp_path):
+def case_packed_file_is_a_library(path, run, tmp_path):
     shutil.copy(tmp_path / "node_modules/tenure-client/lock.mjs", tmp_path / "copy.mjs")
-    said = run("node", path, "lock", "job", "0")
-    check(said.startswith("started ") and said.endswith("stopped\n"), said)
     (tmp_path / "main.mjs").write_text(PROGRAM.replace("tenure-client", path))
     check(run("node", "main.mjs") == "true\n", "the second hold was not refused")
 

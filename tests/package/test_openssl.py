@@ -1,4 +1,4 @@
-"""Nodes and clients with each release of OpenSSL, beside those of an earlier release of Tenure.
+"""Nodes and clients with each release of OpenSSL, beside those of the previous release of Tenure.
 
 The cases are `engine`, so that the builds happen once, and while no other test runs.
 """
@@ -22,7 +22,6 @@ from test_debian import run
 from test_unit import ROOT
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(1800)]
-EARLIER = "1ee6b66b"
 KINDS = ("earlier", "system", "3.5", "4.0")  # the first two have the machine's OpenSSL
 OPENSSL_4 = ROOT / "build/conda/openssl-4/bin/openssl"
 DAY_S = 24 * 3600
@@ -40,7 +39,7 @@ def programs(build: pathlib.Path,
     run("cmake", "--build", ROOT / "build/openssl-4", "--target", "tenured", "tenure")
     check("libssl.so.4" in run("ldd", ROOT / "build/openssl-4/tenured"), "it has another OpenSSL")
     static = build_release(run("dpkg", "--print-architecture"), tmp_path_factory.mktemp("static"))
-    return dict(zip(KINDS, (pathlib.Path(release.build(EARLIER)), build, static.prefix / "bin",
+    return dict(zip(KINDS, (pathlib.Path(release.build(release.LAST)), build, static.prefix / "bin",
                             ROOT / "build/openssl-4")))
 
 

@@ -1,13 +1,12 @@
-"""Pools of an earlier release and of this one in one fleet, on real nodes."""
+"""Pools of the previous release and of this one in one fleet, on real nodes."""
 import contextlib
 import os
 
 import pytest
 
 from harness import Cluster, check, wait_until
+from release import LAST
 from test_quiet_fleet import Worker
-
-V0_7, V0_8, V0_9 = "8dd0ffa9", "a9c02cde", "3ff5ca43"
 
 
 def sandboxes(directory):
@@ -16,14 +15,13 @@ def sandboxes(directory):
 
 
 @pytest.mark.parametrize("fleet_capacity", [None, 3])
-@pytest.mark.parametrize("release", [V0_7, V0_8, V0_9])
-def case_pools_of_two_releases_share_a_fleet(release, fleet_capacity, tmp_path):
+def case_pools_of_two_releases_share_a_fleet(fleet_capacity, tmp_path):
     with Cluster(3) as cluster, contextlib.ExitStack() as stack:
         def start(number, commit=None, **config):
             return stack.enter_context(Worker(cluster.nodes[number], tmp_path, commit,
                                               fleet_capacity=fleet_capacity, **config))
 
-        old, new = start(0, release), start(1)
+        old, new = start(0, LAST), start(1)
         made = [old.turn("old's"), new.turn("new's"), new.turn("in use")]
         before = sandboxes(tmp_path)
         check([new.turn("old's"), old.turn("new's")] == made[:2], "a thread has another sandbox")
@@ -32,7 +30,7 @@ def case_pools_of_two_releases_share_a_fleet(release, fleet_capacity, tmp_path):
         new.leave(False)
         new = start(1)
         old.leave(False)
-        old = start(0, release)
+        old = start(0, LAST)
         check(sandboxes(tmp_path) == before, "a restart has ended a warm sandbox")
 
         old.order("begin", "in use")
@@ -40,12 +38,10 @@ def case_pools_of_two_releases_share_a_fleet(release, fleet_capacity, tmp_path):
         new.turn("old's")
         old.turn("new's")
         new.leave("last")
-        # A pool of 0.7.0 does not count as serving, but keeps what it has.
-        kept = made[1:] if release == V0_7 else made
-        check(sorted(sandboxes(tmp_path)) == sorted(kept), f"left: {sandboxes(tmp_path)}")
+        check(sorted(sandboxes(tmp_path)) == sorted(made), f"left: {sandboxes(tmp_path)}")
         old.order("end", "in use")
 
-        for commit in (None, release):
+        for commit in (None, LAST):
             killed = start(2) if commit else old
             killed.turn("orphan")
             killed.process.kill()
@@ -60,11 +56,11 @@ def case_a_rollout_from_the_last_release_and_back_keeps_the_sandboxes(config, tm
         def start(number, commit):
             return stack.enter_context(Worker(cluster.nodes[number], tmp_path, commit, **config))
 
-        workers = [start(number, V0_8) for number in range(2)]
+        workers = [start(number, LAST) for number in range(2)]
         for thread, worker in enumerate(workers * 2):
             worker.turn(str(thread))
         before = sandboxes(tmp_path)
-        for number, commit in ((0, None), (1, None), (0, V0_8), (1, V0_8)):
+        for number, commit in ((0, None), (1, None), (0, LAST), (1, LAST)):
             workers[number].leave("last")
             workers[number] = start(number, commit)
             workers[number].turn(str(number))

@@ -56,9 +56,9 @@ def remove(cluster, node):
     return wait_until(removed, f"node {node.number} is removed", pause_s=0.1)[0]
 
 
-def recover(node, program=None):
+def recover(node):
     """Recovers the directory without asking the members, as on a host without a network."""
-    command = [program or node.cluster.program("tenured"), "--recover", node.data]
+    command = [node.cluster.program("tenured"), "--recover", node.data]
     done = subprocess.run([*command, "--yes-i-know", "--force"], capture_output=True, text=True,
                           timeout=60, check=False)
     check(done.returncode == 0, f"recover: {done}")

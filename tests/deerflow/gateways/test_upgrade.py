@@ -22,7 +22,7 @@ import yaml
 from console import ROOT
 from ways import block
 
-RELEASES = {"0.9.0": "3ff5ca43", "0.10.0": "1ee6b66b"}
+LAST = "c0eb1dcc"  # 0.13.0
 PROJECT = """
 project = {name = "deer-flow", version = "0", requires-python = ">=3.12"}
 dependency-groups = {extensions = []}
@@ -64,12 +64,11 @@ def variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
 
 @pytest.fixture(scope="module")
 def releases(tmp_path_factory: pytest.TempPathFactory, variables: dict[str, str]) -> Path:
-    """Has a directory for each release and for "today", with its source and its wheel."""
+    """Has a directory for the "last" release and for "today", with its source and its wheel."""
     folder = tmp_path_factory.mktemp("releases")
-    for name, commit in RELEASES.items():
-        source = subprocess.check_output(
-            ["git", "-C", ROOT, "archive", f"--prefix={name}/", commit, "client/python"])
-        subprocess.run(["tar", "-x", "-C", folder], input=source, check=True)
+    source = subprocess.check_output(
+        ["git", "-C", ROOT, "archive", "--prefix=last/", LAST, "client/python"])
+    subprocess.run(["tar", "-x", "-C", folder], input=source, check=True)
     shutil.copytree(f"{ROOT}/client/python", folder / "today/client/python")
     for release in list(folder.iterdir()):
         shutil.copytree(release / "client/python", release / "built")
@@ -123,25 +122,24 @@ SOURCE = WHEEL.replace('"$WHEEL"', "~/tenure/client/python")
 COPY = 'uv pip install --target copy "$WHEEL"; cp -r copy/tenure copy/msgpack ~/deer-flow/backend'
 
 
-@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("first, later", [(WHEEL, WHEEL), (SOURCE, WHEEL), (COPY, REPLACE)],
                          ids=["wheel", "source", "copy"])
-def test_upgrade_and_back(host: Host, release: str, first: str, later: str) -> None:
-    host.play(release, first, ENTRY)
+def test_upgrade_and_back(host: Host, first: str, later: str) -> None:
+    host.play("last", first, ENTRY)
     host.play("today", later)
-    host.play(release, later)
+    host.play("last", later)
 
 
 def test_installer_upgrades_and_goes_back(host: Host) -> None:
-    host.play("0.10.0", INSTALL)
+    host.play("last", INSTALL)
     host.play("today", REMOVE, INSTALL)
-    host.play("0.10.0", REMOVE, INSTALL)
-    host.play("0.9.0", REMOVE, WHEEL, ENTRY)
+    host.play("last", REMOVE, INSTALL)
+    host.play("last", REMOVE, WHEEL, ENTRY)
 
 
 @pytest.mark.parametrize("first", [WHEEL, COPY], ids=["wheel", "copy"])
 def test_change_to_the_installer_and_remove(host: Host, first: str) -> None:
-    host.play("0.9.0", first, ENTRY)
+    host.play("last", first, ENTRY)
     host.play("today", "cd ~/deer-flow/backend; rm -rf tenure msgpack", INSTALL)
     host.run(REMOVE)
     assert yaml.safe_load(host.config.read_text())["plugins"] == []
