@@ -146,7 +146,8 @@ def check_values(decoder):
     assert voters["replicas"] == 5
     assert objects["PodDisruptionBudget/jobs-tenure"]["spec"]["minAvailable"] == 4
     join = ",".join(f"jobs-tenure-{n}.jobs-tenure.$(POD_NAMESPACE).svc:7420" for n in range(5))
-    assert {"--bootstrap-expect=5", f"--join={join}", "--connections-max=4096"} <= set(node["command"])
+    assert set(node["command"]) >= {
+        "--bootstrap-expect=5", f"--join={join}", "--connections-max=4096"}
     for container in node, *pod["initContainers"]:
         assert container["image"] == EVERYTHING["image"]
         assert container["resources"] == {"requests": {"cpu": "1", "memory": "1Gi"},
@@ -213,7 +214,7 @@ def check_own_anti_affinity(decoder):
 
 
 def check_older_values(decoder):
-    """Values that Helm stored for the chart of 0.5.0 give pods that Kubernetes and tenured accept."""
+    """Values that Helm stored for chart 0.5.0 give pods that Kubernetes and tenured accept."""
     for limit, request in ("512Mi", "512Mi"), ("1G", "1G"), (2e8, "200M"), ("1.5Gi", "1Gi"):
         node = node_of(render(decoder, {"resources": {"limits": {"memory": limit}}}))
         assert node["resources"]["requests"]["memory"] == request, node["resources"]

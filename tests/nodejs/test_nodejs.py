@@ -1,5 +1,5 @@
 """The Node.js client against real nodes. TENURE_NODE_CLIENT names another file for scenarios.mjs to
-import. tests/holders has the network faults, and test_json_examples.py the programs of the manual."""
+import. tests/holders has the network faults, and test_json_examples.py whole programs."""
 import contextlib
 import http.client
 import os
