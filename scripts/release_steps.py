@@ -98,8 +98,8 @@ def all_steps(seed: int) -> list[Step]:
         *(Step(f"compat/{name}", minutes,
                f"tests/strict tests/compat -k '{cases}' --rounds long --seed {seed}",
                (root,), debug)
-          for name, minutes, cases in (("mixed", 11, "case_mixed"),
-                                       ("rest", 17, "not case_mixed"))),
+          for name, minutes, cases in (("mixed", 2, "case_mixed"),
+                                       ("rest", 4, "not case_mixed"))),
         Step("python", 25, "tests/python/matrix --tags release", (), debug),
         *simulator_steps(seed),
         Step("searches", 5, "tests/search/run release"),
