@@ -10,7 +10,7 @@ import pytest
 import release
 from harness import Cluster, check
 from http_api import HTTP, port_of
-from test_nodejs import NODES, TEST_TOOLS, TOOLS
+from test_nodejs import NODES, ROOT, TEST_TOOLS, TOOLS
 
 pytestmark = pytest.mark.timeout(300)  # the first case also packs
 
