@@ -26,6 +26,7 @@ EVENTS = {
     "redis_refused": ENDS, "socket_refused": ENDS,
     "not_checked": ENDS,  # only --check-config logs it
     "address_not_up": "address_not_up",
+    "format_max_ignored": PASSES,  # the option does no harm
     "insecure_network": "insecure_network",
     "listens_on_loopback": "listens_on_loopback",
     "notify_failed": PASSES,  # the service manager ends a node that it has not heard from
@@ -56,7 +57,6 @@ EVENTS = {
     # members and links
     "change_done": PASSES,  # the leader tries the change again
     "follow_failed": "follow_failed",
-    "format_max_passed": "format_max_passed",
     "gossip_key_unknown": "gossip_key_unknown",
     "leadership_transfer": PASSES,
     "link_down": "degraded members_down no_connections",
