@@ -20,8 +20,7 @@ struct fsm {
      * bootstrap command has been applied. */
     bool bootstrapped;
     /* The highest format version that any executed command needed. Snapshots and digests use this
-     * version, so an older release that knows it computes the same digest and can load the
-     * snapshot. */
+     * version, so every release computes the same digest and snapshot for the same log. */
     uint32_t format;
     struct cluster_identity identity;
     struct settings settings;

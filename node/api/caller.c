@@ -92,8 +92,8 @@ void caller_set_process(struct caller *caller, struct slice host, uint32_t pid,
         hash64(hash64(0, &process->pid, sizeof pid), process->host, strlen(process->host));
     process->id = hash64(process->id, caller->address, strlen(caller->address));
     process->id = hash64(process->id, &process->pid_namespace, sizeof pid_namespace);
-    if (caller->kind ==
-        CALLER_NETWORK) { /* older clients in two containers may differ only in this */
+    if (caller->kind == CALLER_NETWORK) {
+        /* Clients in two containers that name no pid namespace may differ only in this. */
         process->id = hash64(process->id, process->program, strlen(process->program));
     }
 }

@@ -4,7 +4,7 @@
 #include "fsm/codec/lineage.h"
 
 /* The peer's own id proves nothing, since any node may have joined or followed a real recovery. So
- * a recovery by an older release, which does not say where it was made, is never stray. */
+ * a stored generation that does not say where it was made (lineage.h) is never stray. */
 static bool is_stray(const struct meeting_self *self, const struct cluster_identity *theirs)
 {
     for (unsigned i = 0; i < self->member_count; i++) {

@@ -1,5 +1,5 @@
 /* The file contains the generation that was met, and then the reason's word if it has one. An empty
- * file or an unknown word counts as SUPERSEDED_OLDER, also in earlier releases. */
+ * file or an unknown word counts as SUPERSEDED_OLDER. */
 #include "node/cluster/superseded.h"
 
 #include <errno.h>

@@ -4,9 +4,7 @@
  * The state machine's versions repeat: every new cluster starts at 0. They also stay when a table
  * that a recovery had left behind ends. Replicas of all releases must agree on them, so the leader
  * adds an *offset*, which changes with each bootstrap, restore, recovery and reported loss. It
- * accepts only a version that the owner's set has had.
- *
- * A leader of an older release finds such a version too large, and says `list_again` as well. */
+ * accepts only a version that the owner's set has had. */
 #ifndef NODE_DISPATCH_SET_VERSIONS_H_
 #define NODE_DISPATCH_SET_VERSIONS_H_
 

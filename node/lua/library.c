@@ -72,7 +72,7 @@ static int select_database(lua_State *lua, const struct resp_command *command)
     }
     char own[4];
     (void)snprintf(own, sizeof own, "%u", (unsigned)job->message.database);
-    if (!job->message.has_database || !slice_equal(command->args[1], slice_text(own))) {
+    if (!slice_equal(command->args[1], slice_text(own))) {
         job_refuse(job, "a script may select only the database of its connection");
     }
     values_push_field(lua, "ok", slice_text("OK"));

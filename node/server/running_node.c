@@ -1,5 +1,5 @@
-/* The answers come from the kernel, not from the node, which may be of an older release, be stuck,
- * or listen at another socket than the configuration now names. */
+/* The answers come from the kernel, not from the node, which may be stuck, or listen at another
+ * socket than the configuration now names. */
 #include "node/server/running_node.h"
 
 #include <dirent.h>

@@ -35,7 +35,7 @@
 #define WATERMARK_VERSION  2u
 #define WATERMARK_SLOT_LEN 40u
 /* The byte offset, within a record (slot) of the watermark file, of the tag that identifies the
- * node which wrote it (disk_owner_tag()). Earlier releases write 0 there and ignore it. */
+ * node which wrote it (disk_owner_tag()). Files of 0.2.0 and earlier have 0 there. */
 #define WATERMARK_TAG_AT 36u
 /* The watermark file holds two records (slots) that are written in turn. This is their distance in
  * bytes, so that each has its own disk block. */

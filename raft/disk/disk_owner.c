@@ -7,8 +7,8 @@
  *   owner-NODE-GENERATION     says that raft/ has its file, so that a raft/ without one is foreign
  *                             or was emptied
  *
- * Earlier releases ignore both. Their recovery writes a raft/ without an owner, under a new
- * generation, which is why the second name has the generation. */
+ * A directory of 0.2.0 or earlier has neither. A recovery by such a release has left a raft/
+ * without an owner, under a new generation, which is why the second name has the generation. */
 #include "raft/disk/disk_internal.h"
 
 #include <dirent.h>

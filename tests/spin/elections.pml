@@ -20,7 +20,7 @@
  *
  *   - A write is stored at once, or is lost with all later ones in the node's next crash.
  *   - The guard's record of the log's configurations is right, and so is a follower's commit index.
- *   - There is one snapshot, and no entry stays behind it. No node is of an earlier release.
+ *   - There is one snapshot, and no entry stays behind it.
  *   - No node joins, and a sole voter sends nothing before guard_lead has given it a new term.
  *   - A read is a rule about each state. The rounds and tickets of read_index.h are left out.
  *   - One log is damaged, once, and never beside a snapshot. The cut removes no promotion unless

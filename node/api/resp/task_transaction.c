@@ -132,7 +132,6 @@ static bool run_draft(struct resp_task *task, struct resp_table *table, struct r
         .kind = LUA_KIND_JOB,
         .resp3 = writer->resp3,
         .bound = transaction->key.len > 0,
-        .has_database = true,
         .database = (uint8_t)task->action.database,
         .seed = task->job.seed,
         .name = task->action.key,

@@ -22,8 +22,7 @@
 
 /* A bootstrap question normally carries a hash of the sender's --join list. A member sends this
  * value instead to ask only which cluster a node is in. Such a question needs no certificate
- * request, and the answer is OTHER_LIST with the cluster's identity. Earlier releases do not answer
- * it. */
+ * request, and the answer is OTHER_LIST with the cluster's identity. */
 #define BOOTSTRAP_RECORD_LIST_NONE 0u
 
 struct bootstrap_member {

@@ -55,7 +55,7 @@ enum member_preference {
 /* A member's title to a vote (node/cluster/seniority.h). Both numbers are log indexes. */
 struct voter_record {
     /* When the member got the vote that it has or has lent. VOTER_SINCE_NEVER: it has none. 0: it
-     * does not say, since it may not vote or is older than 0.8.0. */
+     * does not say, since it may not vote. */
     uint64_t since;
     uint64_t lent_at; /* when it began the stop at which it lent its vote; 0: it has lent none */
 };

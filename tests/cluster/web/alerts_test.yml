@@ -443,7 +443,7 @@ tests:
         eval_time: 65m
         exp_samples: [{labels: '{}', value: 1}]
 
-  - name: TenureCertificateExpires fires (it expires on a node of 0.2.0)
+  - name: TenureCertificateExpires fires (no time is left)
     interval: 1m
     input_series:
       - {series: 'tenure_certificate_left_seconds{instance="a"}', values: 600-60x10 0x60}

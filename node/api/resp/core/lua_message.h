@@ -38,9 +38,7 @@ struct lua_message {
      * an answer: the same holds, or a command has used the key. */
     bool bound;
 
-    /* In a job: the connection's database. A node of an earlier release does not name it. */
-    bool has_database;
-    uint8_t database;
+    uint8_t database; /* in a job: the connection's database */
 
     uint64_t seed;     /* for math.random */
     struct slice name; /* of the key's lease; empty if there is no key */
