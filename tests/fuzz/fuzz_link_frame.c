@@ -44,6 +44,9 @@ static void try_frame(const struct link_frame *frame)
     if (frame->type == FRAME_TYPE_HELLO || frame->type == FRAME_TYPE_WELCOME) {
         if (link_frame_read_hello(frame->payload, &greeting) == STATUS_OK) {
             link_frame_write_hello(frame->type, &greeting, &again);
+            if (again.len - LINK_FRAME_HEADER_LEN > frame->payload.len) {
+                again.len -= sizeof greeting.uptime_ns; /* which is optional */
+            }
             compare(&again, frame->payload);
         }
     } else if (frame->type == FRAME_TYPE_REFUSED &&

@@ -94,7 +94,7 @@ LIBRARIES = [
     (r"libconfig\.h", r"node/config/\w+\.c"),
     (r"openssl/.*", r"client/net/client_tls\.c"
                     r"|node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
-    (r"sodium\.h", r"node/api/json/json_(request|reply)\.c|"
+    (r"sodium\.h", r"node/api/json/json_(request|reply)\.c|client/net/url\.c|client/rpc/watch\.c|"
                    r"node/net/gossip/seal\.c|node/net/tls/join_token\.c|client/rpc/derive\.c"
                    r"|node/config/password\.c|node/api/http/guard\.c"),
     (r"microhttpd\.h", r"node/api/http/http_internal\.h"),

@@ -11,7 +11,7 @@ from cuts import set_cut
 from ephemeral_nodes import Sidecar, invite
 from harness import Cluster, check, wait_until
 from http_api import HTTP, HttpApi
-from ordered_writes import connect, end_of, half_close, wait_reported
+from ordered_writes import connect, end_of, half_close
 from redis_port import Wire, await_port, encode, redis_cluster
 
 TTL_MS = 600_000
@@ -148,7 +148,6 @@ def case_abandoned_by_a_killed_remote_client():
     """A killed client closes no channel. Its successor has the same owner, and asks elsewhere."""
     with Cluster(3, with_api=True) as cluster:
         token_file, (slow, good) = cluster.token_file(), cluster.followers()
-        wait_reported(cluster)
         with slow.remote(token_file) as killed, good.remote(token_file) as api:
             channel = {"!channel": 7, "channel_ms": killed.hello["clock_ms"]}
             killed.result("claim", **NEXT["claim"], **channel)
@@ -309,7 +308,6 @@ def case_abandoned_over_http(way):
     up, and its release is served."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, slow = cluster.token_file(), cluster.followers()[0]
-        wait_reported(cluster)
         api = connect(stack, slow if way == "same_node" else cluster.leader(), token_file, False)
         near = connect(stack, slow, token_file, False)
         for number in range(10):
@@ -337,7 +335,6 @@ def case_read_after_a_hang_up_over_http(size):
     """A read at the same node shows a release that was given up, or else that never happens."""
     with Cluster(size, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, node = cluster.token_file(), cluster.nodes[-1]
-        wait_reported(cluster)
         api = connect(stack, node, token_file, False)
         for key in map(str, range(20)):
             index = api.post("claim", key=key, owner="a", ttl_ms=TTL_MS).json["index"]

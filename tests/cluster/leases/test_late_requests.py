@@ -23,7 +23,6 @@ def case_late_http_requests() -> None:
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, frozen = cluster.token_file(), cluster.followers()[0]
         api = stack.enter_context(HttpApi(cluster.leader(), token_file))
-        wait_until(lambda: cluster.leader().status()["format_common"] >= 5, "all have reported")
         stuck = {verb: stack.enter_context(HttpApi(frozen, token_file)) for verb in late}
         for connection in stuck.values():
             wait_until(lambda: connection.get("count").status == 200, "the node has the token")

@@ -14,7 +14,7 @@ from api import ApiError
 from ephemeral_nodes import Sidecar, invite
 from harness import Cluster, Node, check, equal_digests, free_port, wait_until
 from http_api import HTTP
-from ordered_writes import connect, end_of, half_close, wait_reported
+from ordered_writes import connect, end_of, half_close
 from redis_port import Wire, await_port, encode, redis_cluster
 
 TTL_MS = 600_000
@@ -142,7 +142,6 @@ def case_late_release_after_restore(restores):
 
 
 def start_sidecar(cluster):
-    wait_reported(cluster)
     sidecar = Sidecar(cluster, invite(cluster, cluster.leader()))
     sidecar.redis_port = free_port()
     sidecar.options += ["--redis", f"127.0.0.1:{sidecar.redis_port}"]
@@ -207,7 +206,6 @@ def case_origin_of_a_lost_log(above):
         cluster.wait_ready()
         wait_until(lambda: cluster.count_voters() == 3, "three voters")
         survivor = cluster.followers()[0]
-        wait_reported(cluster)
         for node in cluster.nodes:
             write_entries(node, 1)  # so each has its origin
         token = invite(cluster, cluster.leader())

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 
 from access_bed import spread
-from harness import Cluster, wait_until
+from harness import Cluster
 from http_api import HTTP
 from proxy import Proxy
 from redis_port import redis_cluster
@@ -62,8 +62,6 @@ def distant_cluster(round_trip_ms=0, sync_ms=0, program="tenured",
         cluster.wait_ready()
         token_file = cluster.token_file()
         spread(cluster.nodes, cluster.leader().status()["access_version"])
-        wait_until(lambda: all(node.status()["format_common"] for node in voters),
-                   "all have reported their format")
         for node in cluster.nodes:
             node.proxy.delay_s = round_trip_ms / 2000
         if round_trip_ms:

@@ -252,7 +252,7 @@ class Node(Endpoint):
 def write_token(node, folder, principal="tests", role="manage", namespace="*"):
     """Cluster.token_file for any node; the file is made in `folder`."""
     with node.api() as api:
-        def granted():  # INCOMPATIBLE until every member has reported its format
+        def granted():
             return not api.call("access_change", action="grant", principal=principal,
                                 ns=namespace, value=role).error
         wait_until(granted, f"a rule for {principal}")

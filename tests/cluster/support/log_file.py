@@ -1,10 +1,11 @@
-"""Changes an entry in the log of a node that is stopped, so that every checksum is right again.
+"""Changes the log or the snapshot of a stopped node, so that every checksum is right again.
 
 The layout is libraft's: a segment has 8 bytes of format and then batches; a batch has checksums of
 its header and of its data, the number of entries, 16 bytes for each (the last 4: its length), and
 the entries. A command entry is ours (fsm/codec/command_codec.c) and has a checksum of its own.
 """
 import os
+import pathlib
 import re
 import struct
 
@@ -43,15 +44,14 @@ def _crc_of_entry(data):
     return crc ^ 0xFFFFFFFF
 
 
-def _change_entry(entry, old, new):
-    """The entry with the other bytes in it and the checksum that belongs to them."""
+def _with_checksum(entry):
     commands_len = struct.unpack_from("<I", entry, 12)[0]
-    changed = bytearray(entry.replace(old, new))
+    changed = bytearray(entry)
     struct.pack_into("<I", changed, 4, _crc_of_entry(changed[8:24 + commands_len]))
     return bytes(changed)
 
 
-def _change_segment(content, old, new):
+def _change_segment(content, change):
     """How many entries of the segment were changed, in place."""
     count, at = 0, 8
     while at + 16 <= len(content):
@@ -62,8 +62,8 @@ def _change_segment(content, old, new):
         for number in range(entry_count):
             length = struct.unpack_from("<I", content, at + 16 + 16 * number + 12)[0]
             entry = bytes(content[data:data + length])
-            if entry.startswith(ENTRY_MAGIC) and old in entry:
-                content[data:data + length] = _change_entry(entry, old, new)
+            if entry.startswith(ENTRY_MAGIC) and change(entry) != entry:
+                content[data:data + length] = _with_checksum(change(entry))
                 count += 1
             data += length
         struct.pack_into("<I", content, at + 4, _crc_of_batch(content[start:data]))
@@ -74,6 +74,24 @@ def _change_segment(content, old, new):
 def change_entries(folder, old, new):
     """Puts `new` where `old` stands in commands of the log; returns how many entries had it."""
     assert len(old) == len(new)
+    return _change_log(folder, lambda entry: entry.replace(old, new))
+
+
+def set_entry_format(folder, version):
+    _change_log(folder, lambda entry: entry[:8] + struct.pack("<H", version) + entry[10:])
+
+
+def set_snapshot_format(folder, version):
+    """The layout is in fsm/snapshot/snapshot.h."""
+    for path in pathlib.Path(folder).glob("snapshot-*[0-9]"):
+        content = bytearray(path.read_bytes())
+        struct.pack_into("<I", content, 4, version)
+        body = content[24:24 + struct.unpack_from("<Q", content, 8)[0]]
+        struct.pack_into("<I", content, 16, _crc_of_entry(body + content[:16]))
+        path.write_bytes(content)
+
+
+def _change_log(folder, change):
     count = 0
     for name in sorted(os.listdir(folder)):
         if not SEGMENT.fullmatch(name):
@@ -81,7 +99,7 @@ def change_entries(folder, old, new):
         path = os.path.join(folder, name)
         with open(path, "rb") as segment:
             content = bytearray(segment.read())
-        changed = _change_segment(content, old, new)
+        changed = _change_segment(content, change)
         if changed:
             with open(path, "wb") as segment:
                 segment.write(content)

@@ -12,7 +12,7 @@ from distant_clusters import distant_cluster
 from harness import Cluster, check, equal_digests, wait_until
 from http_api import HTTP, HttpApi
 from late_writes import PATIENT, outcome
-from ordered_writes import GIVE_UP_S, TTL_MS, end_of, half_close, wait_reported
+from ordered_writes import GIVE_UP_S, TTL_MS, end_of, half_close
 
 LEASE = {"key": "k", "owner": "a"}
 
@@ -221,7 +221,6 @@ def case_release_that_is_barely_late():
     """A release that ended UNKNOWN after 60 ms leaves alone the lease that its owner took next."""
     with Cluster(3, options=HTTP, with_proxies=True) as cluster, contextlib.ExitStack() as stack:
         token_file = cluster.token_file()
-        wait_reported(cluster)
         follower = cluster.followers()[0]
         near, far = connect_all(stack, [cluster.leader(), follower], token_file)
         time.sleep(1.5)  # until the follower knows the leader's count

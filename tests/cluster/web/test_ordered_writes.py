@@ -18,7 +18,7 @@ from cuts import set_cut
 from harness import Cluster, Node, Skip, check, equal_digests, wait_until
 from http_api import HTTP, HttpApi, port_of
 from late_writes import PATIENT, outcome
-from ordered_writes import GIVE_UP_S, TTL_MS, connect, end_of, half_close, wait_reported
+from ordered_writes import GIVE_UP_S, TTL_MS, connect, end_of, half_close
 
 CLONE_NEWNET = 0x40000000
 SEAT = {"key": "seats", "limit": 100}
@@ -114,7 +114,6 @@ def case_late_writes(way: str) -> str:
     with (Cluster(3, options=HTTP, with_proxies=way == "peer_link") as cluster,
           contextlib.ExitStack() as stack):
         token_file = cluster.token_file()
-        wait_reported(cluster)
         good, slow = cluster.followers()
         slow = cluster.leader() if way == "frozen_leader" else slow
         api = connect(stack, good, token_file)
@@ -152,7 +151,6 @@ def case_late_withdrawal() -> None:
     """A waiter's node freezes. The waiter hangs up and goes on at another, and the node wakes."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, frozen = cluster.token_file(), cluster.followers()[0]
-        wait_reported(cluster)
         api, first, second = (connect(stack, node, token_file)
                               for node in (cluster.leader(), frozen, cluster.leader()))
         waiter = Owner("withdraw", sends_index=False)
@@ -216,7 +214,6 @@ def case_slow_commit() -> None:
     another connection."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, lease = cluster.token_file(), {"key": "k", "owner": "a"}
-        wait_reported(cluster)
         prioritize(cluster.nodes)
         leader, node = cluster.leader(), cluster.followers()[0]
         api, renewer = (connect(stack, node, token_file) for _ in range(2))
@@ -300,7 +297,6 @@ def case_prompt_writes(seed: int) -> str:
         sidecar.start(join=cluster.entrance(voters[0]))
         cluster.wait_ready()
         token_file = cluster.token_file()
-        wait_reported(cluster)
         prioritize(cluster.nodes)
         pool = [connect(stack, node, token_file, tls=False) for node in 25 * cluster.nodes]
         lease = {"key": "k", "owner": "a"}
