@@ -65,7 +65,7 @@ def findings(cluster, node):
 
 
 @pytest.mark.parametrize("fleet_capacity", [None, 4])
-@pytest.mark.parametrize("commit", [None, "8dd0ffa9"])
+@pytest.mark.parametrize("commit", [None, release.LAST])
 def case_healthy_fleet_is_quiet(commit, fleet_capacity, tmp_path):
     """Three voters and a sidecar, which sees no lease end, have two workers each."""
     with Cluster(3) as cluster, contextlib.ExitStack() as stack:

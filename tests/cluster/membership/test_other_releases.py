@@ -63,14 +63,17 @@ def case_old_node_is_refused():
 @pytest.mark.quick
 @pytest.mark.slow
 def case_old_node_is_not_admitted():
-    with Cluster(2, ready=False) as cluster:
-        first, old = cluster.nodes
+    """A request for admission overtakes its sender's gossip table only now and then."""
+    with Cluster(13, ready=False) as cluster:
+        first, *joiners = cluster.nodes
         cluster.found()
-        old.program = TOO_OLD
-        old.start(join=cluster.entrance(first))
-        for node in cluster.nodes:
-            wait_until(lambda: "more than one release older" in log_of(node), "the refusal")
-        check(not old.is_ready() and not old.is_member(), f"the old node runs: {old.status()}")
+        for old in joiners:
+            old.program = TOO_OLD
+            old.start(join=cluster.entrance(first))
+            wait_until(lambda: "more than one release older" in log_of(old), "the refusal")
+            check(not old.is_ready(), "the old node is ready")
+            old.kill()
+        check("event=admitted" not in log_of(first), f"an old node is a member: {log_of(first)}")
 
 
 @pytest.mark.quick
