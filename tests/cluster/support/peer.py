@@ -10,7 +10,7 @@ import struct
 
 from harness import check
 
-HELLO, WELCOME, PEERS, ADMIT, ADMIT_REPLY = 1, 2, 24, 25, 26
+HELLO, WELCOME, PEERS, ADMIT, ADMIT_REPLY, GOSSIP = 1, 2, 24, 25, 26, 28
 ADDRESS = b"127.0.0.1:1"  # where nobody listens
 
 
@@ -74,6 +74,7 @@ def link_to(node, node_id):
 def is_admitted(leader, node_id):
     """Asks to become a member, and leaves again; False: not now."""
     with link_to(leader, node_id) as connection:
+        connection.sendall(frame(GOSSIP, struct.pack("<BQQQ", 0, 0, 0, 0)))  # an empty table
         connection.sendall(frame(ADMIT, struct.pack("<QB", node_id, len(ADDRESS)) + ADDRESS))
         kind = None
         while kind != ADMIT_REPLY:
