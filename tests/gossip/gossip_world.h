@@ -9,6 +9,7 @@
 #include "node/net/gossip/swim.h"
 
 struct world_member {
+    bool is_too_old;
     struct swim *swim; /* NULL while it is down */
     struct heap_node timer;
     uint64_t timer_ns;

@@ -151,3 +151,8 @@ static void read_word(struct mp_reader *reader, size_t len_max, char *out_text)
     memcpy(out_text, text.base, text.len);
     out_text[text.len] = '\0';
 }
+
+bool member_is_too_old(const struct member_about *about)
+{
+    return about->version[0] != '\0' && strverscmp(about->version, "0.13.0") < 0;
+}

@@ -86,6 +86,9 @@ struct member_about {
     struct voter_record voter;
 };
 
+/* Returns true if the member announces a release with which this node does not link. */
+bool member_is_too_old(const struct member_about *about);
+
 struct rumour {
     enum member_state state;
     uint64_t member_id;

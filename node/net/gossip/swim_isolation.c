@@ -4,7 +4,8 @@
  * either. This node's own count thus equals what a vote of all others would find. It announces the
  * result like its address, and all members see the same. Dead members do not count, or a node that
  * outlives most of its cluster would be isolated. A member that is cut off from this node alone is
- * not dead, since others vouch for it. Nor do members count that this node need not reach. */
+ * not dead, since others vouch for it. Nor do members count that this node need not reach,
+ * or refuses as too old. */
 #include "node/net/gossip/swim_internal.h"
 
 /* A node announces that it has become isolated (reaches fewer than half of the live members), or no
@@ -27,7 +28,8 @@ void swim_check_isolation(struct swim *swim, uint64_t now_ns)
     uint32_t reached = 0;
     for (uint32_t i = 0; i < swim->count; i++) {
         const struct swim_member *member = &swim->entries[i]->member;
-        bool alive = member->state != MEMBER_STATE_DEAD && member->link != SWIM_LINK_INDIRECT;
+        bool alive = member->state != MEMBER_STATE_DEAD && member->link != SWIM_LINK_INDIRECT &&
+                     !member_is_too_old(&member->about);
         living += alive ? 1 : 0;
         reached += alive && reaches(member) ? 1 : 0;
     }

@@ -506,6 +506,25 @@ UNIT(test_swim__who_reaches_few_is_isolated)
 }
 
 /* Its links have broken meanwhile, and will be there again at once. */
+/* The voters were upgraded, and the sidecars forgotten. Their links are refused. */
+UNIT(test_swim__old_members_isolate_nobody)
+{
+    struct world world;
+    world_init(&world, 5, 18);
+    world.links = true;
+    for (uint32_t i = 0; i < 5; i++) {
+        world.members[i].is_too_old = i >= 2;
+        world_start(&world, i);
+    }
+    world_run(&world, 3 * SECOND);
+    for (uint32_t i = 2; i < 5; i++) {
+        swim_link(world.members[0].swim, world_id(i), SWIM_LINK_DOWN);
+    }
+    world_run(&world, 30 * SECOND);
+    assert_false(seen(&world, 0, 0)->about.isolated);
+    world_deinit(&world);
+}
+
 UNIT(test_swim__a_pause_isolates_nobody)
 {
     struct world world;
