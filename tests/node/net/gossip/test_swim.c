@@ -505,7 +505,6 @@ UNIT(test_swim__who_reaches_few_is_isolated)
     world_deinit(&world);
 }
 
-/* Its links have broken meanwhile, and will be there again at once. */
 /* The voters were upgraded, and the sidecars forgotten. Their links are refused. */
 UNIT(test_swim__old_members_isolate_nobody)
 {
@@ -525,6 +524,7 @@ UNIT(test_swim__old_members_isolate_nobody)
     world_deinit(&world);
 }
 
+/* Its links have broken meanwhile, and will be there again at once. */
 UNIT(test_swim__a_pause_isolates_nobody)
 {
     struct world world;
