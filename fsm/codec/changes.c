@@ -11,10 +11,9 @@
 #define RECORD_CAP_FIRST 64u
 #define NOWHERE          ((size_t)-1) /* the offset stored for an optional string that is absent */
 
-/* Limit of the buffer for the names and keys in one log entry's changes. An entry names fewer than
- * ENTRY_LEN_MAX keys, and removes only a few batches of ended leases, which stays far below
- * this. */
-#define BYTES_LEN_MAX ((size_t)256 * 1024 * 1024)
+/* The list has no limit: a renew_all, a restore or a recovery can end every lease of the table. A
+ * list that grew beyond this many changes is freed instead of reused. */
+#define REUSED_CAP_MAX 16384u
 
 struct place_of {
     size_t at;
@@ -44,7 +43,7 @@ static struct slice resolve(const struct changes *changes, struct place_of place
 struct changes *changes_create(void)
 {
     struct changes *changes = xcalloc(1, sizeof *changes);
-    buf_init(&changes->bytes, BYTES_LEN_MAX);
+    buf_init(&changes->bytes, SIZE_MAX / 2);
     return changes;
 }
 
@@ -60,6 +59,12 @@ void changes_destroy(struct changes *changes)
 
 void changes_clear(struct changes *changes)
 {
+    if (changes->cap > REUSED_CAP_MAX) {
+        buf_deinit(&changes->bytes);
+        free(changes->records);
+        changes->records = NULL;
+        changes->cap = 0;
+    }
     changes->count = 0;
     buf_clear(&changes->bytes);
 }
@@ -105,7 +110,6 @@ static struct place_of copy(struct changes *changes, struct slice slice)
     }
     struct place_of place = {.at = changes->bytes.len, .len = slice.len};
     buf_append(&changes->bytes, slice.base, slice.len);
-    CHECK(!buf_overflown(&changes->bytes));
     return place;
 }
 

@@ -39,8 +39,6 @@
 /* On a slow cluster, commands are collected for this part of the time that a commit takes. */
 #define GATHER_PART 8u
 
-#define RESULTS_LEN_MAX (64u * 1024u * 1024u)
-
 static void leadership_won(struct replica *replica, uint64_t now_ns);
 static void leadership_lost(struct replica *replica);
 static void append_barrier(struct replica *replica, uint64_t now_ns);
@@ -496,7 +494,7 @@ static struct replica_flight *flight_take(struct replica *replica)
     struct replica_flight *flight = xcalloc(1, sizeof *flight);
     list_init(&flight->link);
     flight->replica = replica;
-    buf_init(&flight->results, RESULTS_LEN_MAX);
+    buf_init(&flight->results, SIZE_MAX / 2); /* each origin may add UNCONFIRMED_LEN_MAX */
     return flight;
 }
 
@@ -621,7 +619,6 @@ static void on_result(void *ctx, uint32_t place, struct slice result)
     uint32_t len = (uint32_t)result.len;
     buf_append(&flight->results, &len, sizeof len);
     buf_append(&flight->results, result.base, result.len);
-    CHECK(!buf_overflown(&flight->results));
     flight->result_count++;
 }
 
