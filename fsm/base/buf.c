@@ -104,6 +104,7 @@ static bool make_room(struct buf *buf, size_t len)
         while (cap < needed) {
             cap *= 2;
         }
+        cap = cap < buf->len_max ? cap : buf->len_max;
         uint8_t *base = xrealloc(buf->base, cap);
         buf->base = base;
         buf->cap = cap;

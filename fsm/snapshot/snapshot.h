@@ -58,6 +58,10 @@ size_t snapshot_len_estimate(const struct fsm *fsm);
  * Returns NULL if they are intact, or else a static string that describes the damage. */
 const char *snapshot_damage(struct slice bytes);
 
+/* Returns false if no snapshot begins with these bytes: they have another header, or are longer
+ * than it says. A reader can stop then, and snapshot_decode() says what is wrong. */
+bool snapshot_may_go_on(struct slice bytes);
+
 /* Returns a fingerprint of the snapshot, made of the checksum and length in its header, or 0 if it
  * has no header. */
 uint64_t snapshot_checksum(struct slice bytes);

@@ -102,6 +102,13 @@ const char *snapshot_damage(struct slice bytes)
     return NULL;
 }
 
+bool snapshot_may_go_on(struct slice bytes)
+{
+    size_t overhead_len = SNAPSHOT_HEADER_LEN + 7; /* with the most padding */
+    return bytes.len <= overhead_len ||
+           (has_header(bytes) && bytes.len - overhead_len <= bytes_load_u64(bytes.base + 8));
+}
+
 uint64_t snapshot_checksum(struct slice bytes)
 {
     if (!has_header(bytes)) {

@@ -150,17 +150,8 @@ bool replica_snapshots_verify_own(struct replica_snapshots *snapshots,
     const char *why = snapshot_damage(slice_from(install->data.base, install->data.len));
     if (why != NULL) {
         note_damage(snapshots, why);
-        return false;
     }
-    if (install->data.len > MESSAGE_SNAPSHOT_LEN_MAX) {
-        (void)snprintf(snapshots->problems[REPLICA_PROBLEM_FOLLOWER_STRANDED], PROBLEM_LEN,
-                       "a follower needs a snapshot of %zu bytes, and at most %llu can be sent",
-                       install->data.len, MESSAGE_SNAPSHOT_LEN_MAX);
-        raise_problem(snapshots, REPLICA_PROBLEM_FOLLOWER_STRANDED, REJECTION_REMEMBERED_NS,
-                      "follower_stranded");
-        return false;
-    }
-    return true;
+    return why == NULL;
 }
 
 void replica_snapshots_retain(struct replica_snapshots *snapshots, uint64_t peer_id,

@@ -38,8 +38,8 @@ void replica_snapshots_destroy(struct replica_snapshots *snapshots);
  * in that iteration. */
 void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns);
 
-/* Returns true if this snapshot, just read from the disk, is intact and small enough to send. A
- * damaged one is scheduled for replacement. May be called inside libraft. */
+/* Returns true if this snapshot, just read from the disk, is intact. A damaged one is scheduled
+ * for replacement. May be called inside libraft. */
 bool replica_snapshots_verify_own(struct replica_snapshots *snapshots,
                                   const struct raft_install_snapshot *install);
 

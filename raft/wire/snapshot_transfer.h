@@ -1,6 +1,6 @@
 /* Transfers a snapshot to a peer in chunks.
  *
- * libraft hands over an InstallSnapshot as one message of up to a gigabyte. Sent as one frame it
+ * libraft hands over an InstallSnapshot as one message, however large. Sent as one frame it
  * would keep heartbeats from the link until it is through, and the leader would be deposed. So it
  * is cut into chunks that travel behind everything else; only a few are under way at a time, and
  * the receiver says how far it has got:
