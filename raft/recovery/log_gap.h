@@ -30,6 +30,11 @@
  * sidecar's callers would get that node's stored results. */
 #define LOG_GAP_TOKENS (UINT64_C(1) << 33)
 
+/* The gap shrinks to this part of a floor's lead over the wall clock, but not below
+ * LOG_GAP_TOKENS_MIN, which the clock passes in 64 ms. */
+#define LOG_GAP_LEAD_PARTS 1024u
+#define LOG_GAP_TOKENS_MIN (UINT64_C(1) << 16)
+
 /* A double holds every token below this. The gap uses at most one part in LOG_GAP_ROOM_PARTS of the
  * tokens that are left below it, or beyond it of those below TOKEN_FLOOR_MAX. */
 #define LOG_GAP_TOKEN_EXACT (UINT64_C(1) << 53)
@@ -47,13 +52,24 @@ static inline uint64_t log_gap_first_index(uint64_t last_index, uint64_t token_f
 }
 
 /* Returns the value from which the token counter goes on, given the operator's or the wall clock's
- * `floor`. The gap never takes the counter past the clock, which would let the tokens go backwards
- * at the next loss. Only a floor that is ahead of the clock already gets all of it. */
-static inline uint64_t log_gap_token_floor(uint64_t floor, uint64_t clock_floor)
+ * `floor`, for a state whose counter is at `last_token`.
+ *
+ * Tokens go backwards at the next loss if the clock has not passed them by then. So the gap never
+ * takes the counter past the clock, and is small for a floor that is just ahead of it. That is no
+ * less safe than starting at the clock. But if the state itself is ahead of the clock, only the gap
+ * separates the new tokens from the lost ones, so it does not shrink. */
+static inline uint64_t log_gap_token_floor(uint64_t floor, uint64_t clock_floor,
+                                           uint64_t last_token)
 {
     uint64_t room = (floor <= LOG_GAP_TOKEN_EXACT ? LOG_GAP_TOKEN_EXACT : TOKEN_FLOOR_MAX) - floor;
-    uint64_t start = floor + min_u64(LOG_GAP_TOKENS, room / LOG_GAP_ROOM_PARTS);
-    return floor <= clock_floor ? min_u64(start, clock_floor) : start;
+    uint64_t gap = min_u64(LOG_GAP_TOKENS, room / LOG_GAP_ROOM_PARTS);
+    if (floor <= clock_floor) {
+        return min_u64(floor + gap, clock_floor);
+    }
+    if (last_token <= clock_floor) {
+        gap = min_u64(gap, max_u64(LOG_GAP_TOKENS_MIN, (floor - clock_floor) / LOG_GAP_LEAD_PARTS));
+    }
+    return floor + gap;
 }
 
 #endif

@@ -274,9 +274,19 @@ UNIT_WITH(test_offline__a_floor_by_hand_gets_a_margin, set_up, tear_down)
     uint64_t token = token_after(place, false, clock - MARGIN / 2);
     assert_in_range(token, clock, token_floor_now() + 1);
     uint64_t ahead = token_floor_now() + MARGIN / 2;
-    assert_true(token_after(place, false, ahead) > ahead + MARGIN);
+    token = token_after(place, false, ahead);
+    assert_in_range(token, ahead + MARGIN / 4096, ahead + MARGIN / 2048 + 1);
+    /* Now the state is ahead of the clock, and only the margin is above its lost tokens. */
+    assert_true(token_after(place, false, token + 1) > token + MARGIN);
     /* A floor that has been passed is refused. Two restores could otherwise give the same token. */
     assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_CONFIG);
+}
+
+UNIT_WITH(test_offline__the_clock_soon_passes_a_floor_just_ahead, set_up, tear_down)
+{
+    const uint64_t tokens_per_ms = 1024;
+    uint64_t floor = token_floor_now() + 1000 * tokens_per_ms;
+    assert_in_range(token_after(*state, true, floor), floor, floor + 100 * tokens_per_ms);
 }
 
 UNIT_WITH(test_offline__the_margin_shrinks_before_a_bound, set_up, tear_down)

@@ -331,7 +331,8 @@ static void lose_state(struct table *table, bool is_restore)
     uint64_t last_index = fsm_index(table->fsm);
     uint64_t last_token = fsm_token(table->fsm);
     uint64_t floor = is_by_hand ? max_u64(last_token, callers->printed_token) + 1 : op.token_floor;
-    op.token_floor = log_gap_token_floor(floor, is_by_hand ? 0 : floor);
+    /* By hand, the clock is at the last token, where the gap is smallest. */
+    op.token_floor = log_gap_token_floor(floor, is_by_hand ? last_token : floor, last_token);
     CHECK(table_run_at(table, log_gap_first_index(last_index, floor), &op)->status == STATUS_OK);
     callers->printed_token = is_by_hand ? fsm_token(table->fsm) : 0;
     check_survivors(table->fsm, is_restore);
