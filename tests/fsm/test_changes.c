@@ -65,3 +65,22 @@ UNIT(test_changes__copies_what_it_is_given)
     }
     changes_destroy(changes);
 }
+
+/* A renew_all, a restore or a recovery can end every lease of the table in one entry. */
+UNIT(test_changes__has_no_limit)
+{
+    static const uint8_t name[KEY_LEN_MAX];
+    struct changes *changes = changes_create();
+    const struct change change = {.kind = CHANGE_KIND_RELEASED,
+                                  .ns = slice_from(name, NAMESPACE_LEN_MAX),
+                                  .key = slice_from(name, KEY_LEN_MAX),
+                                  .owner = slice_from(name, OWNER_LEN_MAX)};
+    for (unsigned i = 0; i < 330000; i++) {
+        changes_add(changes, &change);
+    }
+    assert_int_equal(changes_get(changes, 329999).owner.len, OWNER_LEN_MAX);
+    changes_clear(changes);
+    changes_add(changes, &change);
+    assert_int_equal(changes_get(changes, 0).key.len, KEY_LEN_MAX);
+    changes_destroy(changes);
+}

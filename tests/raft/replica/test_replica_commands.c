@@ -1,5 +1,7 @@
 /* What becomes of a command that was proposed: it is applied everywhere and answered once, or its
  * caller hears whether it may still be. */
+#include <stdio.h>
+
 #include "tests/raft/replica_world.h"
 #include "tests/unit.h"
 
@@ -44,6 +46,32 @@ UNIT(test_replica__a_turns_commands_share_one_entry)
         assert_int_equal(calls[i].completions, 1);
         assert_int_equal(calls[i].status, STATUS_OK);
     }
+    world_deinit(&world);
+}
+
+/* Each node may ask for the longest answer, that of a renew_all which names its owner's losses. */
+UNIT(test_replica__an_entrys_results_have_no_limit)
+{
+    struct world world;
+    uint64_t origin = world_begin(&world, 1, 6);
+    static struct world_call calls[150];
+    for (unsigned i = 1; i <= DEPARTURES_MAX_MAX; i++) {
+        char key[KEY_LEN_MAX + 1];
+        (void)snprintf(key, sizeof key, "%0512u", i);
+        struct command take = world_take(origin, i, key, "a", TTL_MS_MIN);
+        world_call(&world, &take, &calls[0]);
+    }
+    world_run(&world, 1000);
+    struct command renew = world_take(origin, DEPARTURES_MAX_MAX + 1, "", "a", 60000);
+    renew.op.kind = OP_KIND_RENEW_ALL;
+    renew.op.key_count = 0;
+    renew.op.has_set_version = true;
+    for (unsigned i = 0; i < 150; i++) {
+        assert_int_equal(world_propose(&world, 0, &renew, &calls[i]), STATUS_OK);
+    }
+    world_run(&world, 20);
+    assert_int_equal(calls[149].completions, 1);
+    assert_int_equal(calls[149].result_status, STATUS_OK);
     world_deinit(&world);
 }
 
