@@ -24,7 +24,7 @@ type Config struct {
 	// ignores $TENURE_NAMESPACE. It logs a warning if that names another, and Namespace is empty.
 	Namespace string
 	// OwnerPrefix begins the owner of each lease, for people and for access rules. A colon and a
-	// suffix that is unique to the lease follow it. The default is the host's name.
+	// suffix that no other live lease has follow it. The default is the host's name.
 	OwnerPrefix string
 	// Logger gets warnings about failover and outages. The default is slog.Default().
 	Logger *slog.Logger
@@ -37,8 +37,7 @@ type Client struct {
 	namespace    string
 	logger       *slog.Logger
 	dialer       *dialer
-	ownerPrefix  string                // ends with random digits of this client
-	owners       atomic.Uint64         // how many it has made
+	owners       ownerPool
 	clockMs      atomic.Uint64         // the cluster's clock at the last login or close of a channel
 	trouble      atomic.Pointer[Error] // why calls get no answer at present, if that is known
 	warnedIn     atomic.Int64          // the period of the last warning about waits
@@ -82,7 +81,7 @@ func New(config Config) (*Client, error) {
 			"TENURE_NAMESPACE", ignored)
 	}
 	c := &Client{address: address, namespace: config.Namespace, logger: config.Logger}
-	c.ownerPrefix = fmt.Sprintf("%s:%016x%016x-", config.OwnerPrefix, random(), random())
+	c.owners.prefix = fmt.Sprintf("%s:%016x%016x-", config.OwnerPrefix, random(), random())
 	c.dialer = &dialer{Client: c, ips: map[string][]string{}, lookupDue: map[string]time.Time{}}
 	c.open, c.shut = context.WithCancelCause(context.Background())
 	c.running, c.stop = context.WithCancel(context.Background())

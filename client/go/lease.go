@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,6 +34,10 @@ type Grant struct {
 	deadline   atomic.Int64 // on the clock of now
 	isOver     atomic.Bool  // released, torn down or refused
 	release    sync.Once    // starts releaseLater
+
+	ownerNumber uint64       // in the client's pool
+	unanswered  atomic.Int32 // calls that are under way, or may yet take effect
+	isReleased  atomic.Bool  // for certain
 
 	mu    sync.Mutex
 	cause error   // why it is over
@@ -70,27 +73,33 @@ func (c *Client) Teardown(ctx context.Context, key string, o Options) (*Lock, er
 	return keep(c.grant(ctx, request{method: "claim", key: key, destroy: true}, &o))
 }
 
-// grant asks for a lease under an owner of its own. So the holders of one client exclude each
-// other, and a request that comes late cannot touch another lease.
+// grant asks for a lease under an owner that nothing else uses.
 func (c *Client) grant(ctx context.Context, r request, o *Options) (*Grant, error) {
-	r.ns, r.owner = c.namespace, c.ownerPrefix+strconv.FormatUint(c.owners.Add(1), 10)
+	// A key that is named like its owner would still be within the grace after its last lease.
+	number := c.owners.borrow(o.Grace != 0 && o.usesOwnKey(r.key))
+	r.ns, r.owner = c.namespace, c.owners.name(number)
 	k := &call{request: r, name: r.key}
 	if err := o.apply(&k.request); err != nil {
 		return nil, err
 	} else if k.name == "" {
 		k.name = o.Permits[0].Key
 	}
-	return c.obtain(ctx, k)
+	g, err := c.obtain(ctx, k, number, 0)
+	if errors.Is(err, ErrRefused) && !k.isUnknown && k.wait == 0 {
+		c.owners.giveBack(number)
+	}
+	return g, err
 }
 
 // obtain makes a call that may grant. If it returns an error, no lease or ticket stays behind.
-func (c *Client) obtain(ctx context.Context, k *call) (*Grant, error) {
+// It takes the number of the call's owner, and how many of that owner's calls are unanswered.
+func (c *Client) obtain(ctx context.Context, k *call, ownerNumber uint64, unanswered int32) (*Grant, error) {
 	if !c.enter() {
 		return nil, ErrClosed
 	}
 	defer c.calls.Done()
 	g := &Grant{
-		client: c, key: k.key, owner: k.owner, name: k.name,
+		client: c, key: k.key, owner: k.owner, ownerNumber: ownerNumber, name: k.name,
 		ttl: k.ttl.Truncate(time.Millisecond), isTeardown: k.destroy,
 	}
 	ask := (*Grant).ask
@@ -99,6 +108,10 @@ func (c *Client) obtain(ctx context.Context, k *call) (*Grant, error) {
 	}
 	err := ask(g, ctx, k)
 	if err == nil {
+		if k.isUnknown {
+			unanswered++
+		}
+		g.unanswered.Add(unanswered)
 		return g, nil
 	}
 	if last := k.last; k.isUnknown || k.wait > 0 && last != nil {
@@ -273,7 +286,12 @@ func (g *Grant) renew(ctx context.Context, limit time.Duration) error {
 	if g.isTeardown {
 		k.method = "heartbeat"
 	}
-	if err := g.client.do(ctx, k); err != nil {
+	g.unanswered.Add(1)
+	err := g.client.do(ctx, k)
+	if !k.isUnknown {
+		g.unanswered.Add(-1)
+	}
+	if err != nil {
 		return err
 	}
 	return g.accept(k, "RENEWED")
@@ -282,14 +300,24 @@ func (g *Grant) renew(ctx context.Context, limit time.Duration) error {
 // Release ends the lease. If that had expired or was taken unnoticed, the error matches [ErrLost].
 // After any other error the client goes on releasing until it is closed. Release may be repeated.
 func (g *Grant) Release(ctx context.Context) error {
+	if g.isReleased.Load() {
+		return nil // Its owner may have another lease by now.
+	}
 	k, wasHeld := g.newCall("release", 0), g.end(g.lost("was released"))
 	if err := g.client.do(ctx, k); err != nil {
 		g.releaseLater()
 		return err
 	} else if !wasHeld || k.isUnknown {
 		return nil // An earlier attempt may have released it.
+	} else if err := g.accept(k, "RELEASED"); err != nil {
+		return err
 	}
-	return g.accept(k, "RELEASED")
+	// Only the call that has ended the grant gets here, so no teardown has the owner. A renewal or
+	// release that another goroutine sends just now names this token, and cannot touch a later lease.
+	if g.isReleased.Store(true); g.unanswered.Load() == 0 {
+		g.client.owners.giveBack(g.ownerNumber)
+	}
+	return nil
 }
 
 // Teardown turns the lease into a teardown marker, like that of [Client.Teardown]. If the lease has
@@ -300,5 +328,5 @@ func (g *Grant) Teardown(ctx context.Context) (*Lock, error) {
 	}
 	k := g.newCall("claim", g.ttl)
 	k.destroy = true
-	return keep(g.client.obtain(ctx, k))
+	return keep(g.client.obtain(ctx, k, g.ownerNumber, g.unanswered.Load()))
 }

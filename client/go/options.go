@@ -46,6 +46,9 @@ func (p Permit) places() int {
 	return p.Limit / max(p.Weight, 1)
 }
 
+// usesOwnKey reports whether the lease is on a key that is named like its owner.
+func (o *Options) usesOwnKey(key string) bool { return o.Shared || o.Limit != 0 || key == "" }
+
 // apply completes a request for the lease. Whoever shares a key holds a lease on a key of its own,
 // which is named like its owner, with a permit on the shared one.
 func (o *Options) apply(r *request) error {
