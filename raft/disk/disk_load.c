@@ -4,13 +4,14 @@
  * Libraft leaves a snapshot out of its list if a `stat` fails, and loads an older one if a read
  * fails. It numbers the entries of an open segment from the snapshot that it has loaded, and
  * renames the segment, so acknowledged entries would be lost. A truncation whose listing fails is
- * dropped without a report. The linker routes these steps through this file (`--wrap`,
- * CMakeLists.txt). */
+ * dropped without a report. An older snapshot is never loaded, so it may be left out. The linker
+ * routes these steps through this file (`--wrap`, CMakeLists.txt). */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "raft/disk/disk_internal.h"
+#include "raft/fsck/fsck_internal.h"
 
 /* A copy of libraft's private struct uvSnapshotInfo. */
 struct snapshot_info {
@@ -40,13 +41,36 @@ static void fail_snapshot(struct disk *disk, const char *meta_name, const char *
     disk_fail(disk, "reading a snapshot failed", why.text);
 }
 
+/* Returns true if the newest snapshot that has both of its files is another one than that of
+ * `meta_name`. Goes by the names in the directory alone, and returns false if it can't read them. */
+static bool is_obsolete(const struct disk *disk, const char *meta_name)
+{
+    char path[PATH_LEN_MAX + 8];
+    disk_raft_path(disk, path);
+    struct disk_detail detail;
+    struct check check = {.detail = &detail, .dir = -1};
+    char newest[NAME_LEN_MAX + 8] = "";
+    if (check_list_dir(&check, path) == STATUS_OK) {
+        for (size_t idx = 0; idx < check.snapshot_count; idx++) {
+            if (check.snapshots[idx].data && check.snapshots[idx].meta) {
+                (void)snprintf(newest, sizeof newest, "%s.meta", check.snapshots[idx].name);
+            }
+        }
+    }
+    check_deinit(&check);
+    return newest[0] != '\0' && strcmp(newest, meta_name) != 0;
+}
+
 /* Never returns an error, after which libraft could free its list twice. on_list() returns it. */
 __attribute__((used)) int on_match(struct raft_io **uv, const char *name, void **infos,
                                    size_t *count, bool *out_appended)
 {
     if (real_match(uv, name, infos, count, out_appended) != 0) {
+        int error = errno;
         *out_appended = false;
-        fail_snapshot(disk_of_backend(uv), name, strerror(errno));
+        if (!is_obsolete(disk_of_backend(uv), name)) {
+            fail_snapshot(disk_of_backend(uv), name, strerror(error));
+        }
     }
     return 0;
 }

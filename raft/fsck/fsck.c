@@ -207,7 +207,8 @@ static enum status read_snapshot_data(struct check *check, const char *name, boo
 }
 
 /* Verifies all snapshots. One that lacks its data or its .meta file was being written or removed
- * when the process died, and is scheduled for removal. */
+ * when the process died, and is scheduled for removal. Only the newest is ever loaded, so an older
+ * one that can't be read is skipped. */
 static enum status read_snapshots(struct check *check)
 {
     size_t newest = 0;
@@ -227,6 +228,9 @@ static enum status read_snapshots(struct check *check)
         enum status status = read_snapshot_meta(check, meta);
         if (status == STATUS_OK) {
             status = read_snapshot_data(check, file->name, idx == newest);
+        }
+        if (status == STATUS_IO && idx != newest) {
+            continue;
         }
         if (status != STATUS_OK) {
             return status;

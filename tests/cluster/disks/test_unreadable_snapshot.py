@@ -1,5 +1,6 @@
 """One call of libraft on a snapshot gets EIO. Libraft would go on with a log that has wrong
-indexes, so the node stops; its next start is whole, and no key has two holders."""
+indexes, so the node stops; its next start is whole, and no key has two holders. An obsolete
+snapshot is skipped instead."""
 import itertools
 import os
 import pathlib
@@ -126,7 +127,8 @@ def case_snapshot_unreadable_in_truncation(fails):
             node.kill()
         for node in cluster.nodes:
             node.start(traps={"TRAP_FAULT": f"fail/statx@{1 if fails else 0}",
-                              "TRAP_ONLY": "raft/snapshot-*", "TRAP_SWITCH": str(switch_of(node)),
+                              "TRAP_ONLY": os.path.relpath(snapshots_of(node)[-1], node.data),
+                              "TRAP_SWITCH": str(switch_of(node)),
                               "TRAP_COUNT": f"{node.folder}/stats"})
         cluster.wait_ready()
         victim = cluster.leader()
@@ -146,3 +148,26 @@ def case_snapshot_unreadable_in_truncation(fails):
         cluster.restart(victim)
         cluster.digests()
         expect_only_alice(victim, token)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("call", ["statx", "open", "read"])
+def case_obsolete_snapshot_unreadable(call):
+    """Each such call on the older snapshot fails, at a start and while the node takes new ones."""
+    with Cluster(1, options=FREQUENT_SNAPSHOTS) as cluster:
+        node = cluster.leader()
+        token = take(node, "key", "alice")["token"]
+        write_entries(node, 60)
+        wait_until(lambda: len(snapshots_of(node)) >= 2, "two snapshots")
+        check(node.stop() == 0, "stops")
+        obsolete, hits = snapshots_of(node)[-2], pathlib.Path(node.folder, "hits")
+        switch_of(node).touch()
+        node.start(traps={"TRAP_FAULT": f"fail/{call}@1+",
+                          "TRAP_ONLY": os.path.relpath(obsolete, node.data),
+                          "TRAP_SWITCH": str(switch_of(node)), "TRAP_HITS": str(hits)})
+        wait_until(lambda: node.process.poll() is not None or node.is_ready(), "it starts or ends")
+        check(node.process.poll() is None, f"it has ended: {node.tail(1)}")
+        write_entries(node, 60)
+        wait_until(lambda: obsolete not in snapshots_of(node), "the snapshot is removed")
+        check(hits.read_text(), "no call has failed")
+        expect_only_alice(node, token)
