@@ -7,7 +7,7 @@ import pytest
 from api import ApiError
 from harness import Cluster, check, wait_until
 from log_file import change_entries
-from node_reports import wait_for_problems
+from node_reports import findings, id_of, wait_for_problems
 from rolling_restarts import await_voters, fleet
 from wrong_tables import (STEP, TTL_MS, append, expect_counted_as_down, is_out, name_of,
                           quarantine, start_and_tamper, voters)
@@ -187,6 +187,24 @@ def case_restarted_voter_hands_over(name):
 def wait_for_split(cluster, nodes):
     append(cluster.leader(), 2 * STEP, until=lambda: any(is_out(node) for node in nodes))
     wait_until(lambda: all(is_out(node) for node in nodes), "neither voter serves")
+
+
+@pytest.mark.timeout(180)
+def case_split_blames_nobody():
+    """One voter is down and the leader's table is wrong, which no node can know."""
+    with fleet(3, 1) as (cluster, _, _):
+        wrong = start_and_tamper(cluster)
+        code, _, said = cluster.cli(cluster.leader(), "cluster", "transfer", id_of(wrong))
+        check(code == 0, f"transfer: {said}")
+        sound, absent = [node for node in voters(cluster) if node is not wrong]
+        append(wrong, STEP - 8 - wrong.status()["applied_index"])
+        absent.kill()  # the comparison comes before the standby gets this vote
+        wait_for_split(cluster, [sound, wrong])
+        time.sleep(6)  # a member is named after about 4 s
+        for node in cluster.up():
+            found = findings(cluster, node)
+            check("quarantined" not in found, f"node {node.number}: {found.get('quarantined')}")
+        check("states_differ" in findings(cluster, wrong), "doctor does not report the dispute")
 
 
 @pytest.mark.timeout(180)
