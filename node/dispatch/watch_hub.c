@@ -234,8 +234,8 @@ static enum status may_watch(struct watch_hub *hub)
     }
     /* A restarted voter has a log, but has a table only once a leader has told it how much of that
      * log is committed. */
-    return fsm_bootstrapped(fsm) || !view_route(hub->deps.view)->has_table ? STATUS_OK
-                                                                           : STATUS_NO_LEADER;
+    const struct route *route = view_route(hub->deps.view);
+    return route->has_table && route->table_loading ? STATUS_NO_LEADER : STATUS_OK;
 }
 
 static void carry(struct watch_hub *hub, enum watch_step step, const struct watch_part *part)

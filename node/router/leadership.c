@@ -134,6 +134,7 @@ struct route leadership_route(const struct leadership *leadership)
         .term = belief.term,
         .has_table = replica->running && replica->has_table && !replica->table_stale &&
                      !leadership->reads_at_leader,
+        .table_loading = replica->table_loading,
         .node_id = replica->node_id,
     };
     if (belief.leader_id == 0 || !replica->running) {

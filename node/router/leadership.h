@@ -36,6 +36,7 @@ struct leadership_replica {
     bool has_table;
     /* That table has fallen behind while the disk was stalled, so the leader answers all reads. */
     bool table_stale;
+    bool table_loading; /* see struct route */
     bool leader;
     /* This node leads and can serve requests: it has applied an entry of its own term, its state is
      * consistent, and it is not transferring leadership. */
@@ -71,6 +72,9 @@ struct route {
     uint64_t term;
     /* This node may answer reads from its own lease table. */
     bool has_table;
+    /* The table lacks entries that this node had before it started, so even a stale read needs a
+     * leader. */
+    bool table_loading;
     uint64_t node_id;
 };
 

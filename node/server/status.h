@@ -40,6 +40,10 @@ void status_report_members(const struct status_sources *sources, struct fields *
 /* Sets the node's own figures in a sample of the dashboard's history. */
 void status_report_sample(const struct status_sources *sources, struct history_sample *out_sample);
 
+/* Returns the lease table if its counts may be shown. Returns NULL on a spare, and on a node that
+ * has not yet replayed its log: their counts would claim that there are fewer leases, or none. */
+const struct fsm *status_counted_table(const struct status_sources *sources);
+
 /* Appends the fields about the cluster's members to a status reply. The next three functions append
  * the members' metrics, the warnings and notes, and the warnings' metrics. */
 void status_add_members(const struct status_sources *sources, struct fields *out);

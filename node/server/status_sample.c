@@ -16,7 +16,8 @@ void status_report_sample(const struct status_sources *sources, struct history_s
     replica_stats(sources->context->replica, &raft);
     out_sample->commands = raft.commands_applied;
 
-    const struct fsm *fsm = replica_fsm(sources->context->replica);
+    const struct fsm *fsm = status_counted_table(sources);
+    out_sample->leases_unknown = fsm == NULL;
     if (fsm != NULL) {
         struct fsm_stats table;
         fsm_stats(fsm, &table);
@@ -27,4 +28,14 @@ void status_report_sample(const struct status_sources *sources, struct history_s
         out_sample->redis_commands = redis->commands;
         out_sample->redis_durations = redis->durations;
     }
+}
+
+const struct fsm *status_counted_table(const struct status_sources *sources)
+{
+    const struct replica *replica = sources->context->replica;
+    const struct fsm *fsm = replica_fsm(replica);
+    struct dispatch_view known;
+    dispatch_view(sources->context->dispatch, &known);
+    bool is_loaded = fsm != NULL && fsm_bootstrapped(fsm) && replica_has_replayed(replica);
+    return is_loaded && !known.spare ? fsm : NULL;
 }

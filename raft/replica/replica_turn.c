@@ -349,6 +349,8 @@ void replica_view(const struct replica *replica, struct replica_view *out_view)
     out_view->disk_slow = replica->disk != NULL && disk_slow(replica->disk);
     out_view->disk_stalled = guard_stalled(replica->guard);
     out_view->table_stale = replica->table_stale;
+    out_view->table_loading =
+        !fsm_bootstrapped(replica->adapter.fsm) || !replica_has_replayed(replica);
     out_view->disk_wanted_len = replica->config.reserve_len + DISK_RESERVE_ROOM_LEN;
     out_view->append_refused = replica->disk_full;
     out_view->disk_full = out_view->disk_low || out_view->append_refused;
@@ -444,6 +446,7 @@ static void view_turn(struct replica *replica)
                 view.term == reported->term && view.leader_id == reported->leader_id &&
                 view.disk_full == reported->disk_full &&
                 view.table_stale == reported->table_stale &&
+                view.table_loading == reported->table_loading &&
                 configuration == replica->reported_configuration;
     if (same) {
         return;

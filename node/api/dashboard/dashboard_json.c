@@ -99,7 +99,8 @@ json_t *dashboard_json_sample(const struct history_sample *sample)
     dashboard_json_set(object, "at_ms", dashboard_json_u64(sample->at_ms));
     dashboard_json_set(object, "grants", dashboard_json_u64(sample->grants));
     dashboard_json_set(object, "releases", dashboard_json_u64(sample->releases));
-    dashboard_json_set(object, "leases", dashboard_json_u64(sample->leases));
+    dashboard_json_set(object, "leases",
+                       sample->leases_unknown ? json_null() : dashboard_json_u64(sample->leases));
     dashboard_json_set(object, "commands", dashboard_json_u64(sample->commands));
     dashboard_json_set(object, "calls", dashboard_json_u64(sample->calls));
     dashboard_json_set(object, "redis_commands", dashboard_json_u64(sample->redis_commands));

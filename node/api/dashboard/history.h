@@ -25,6 +25,7 @@ struct history_sample {
 
     /* Set by the source. */
     uint64_t leases;
+    bool leases_unknown; /* the node had no table to count */
     uint64_t commands;
     uint64_t calls;
     uint64_t redis_commands;

@@ -46,8 +46,8 @@ const PLOTS = [
     id: "leases",
     title: "Leases",
     isOn: hasTable,
-    measure: (now) => [Number(now.leases)],
-    headline: ([count]) => [exact(count)],
+    measure: (now) => [now.leases === null ? null : Number(now.leases)],
+    headline: ([count]) => [count === null ? "unknown" : exact(count)],
     remark: (_, now) => `${exact(now.status.leases_del)} in teardown`,
   },
   {
