@@ -173,7 +173,7 @@ static void sweep_owners(struct fsm *fsm)
 {
     for (uint64_t removed = 0; removed < fsm->settings.removal_slice; removed++) {
         struct owner *owner = owner_index_first_idle(&fsm->owners);
-        if (owner == NULL || !fsm_forgotten_end(fsm, owner->idle_ms)) {
+        if (owner == NULL || !fsm_forgotten_end(fsm, owner_idle_ms(&fsm->owners, owner))) {
             break;
         }
         removed += owner->departure_count;

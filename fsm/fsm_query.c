@@ -135,9 +135,9 @@ bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns_name, struct sli
     }
     *out_view = (struct tombstone_view){
         .owner = tombstone_owner(tombstone),
-        .state = tombstone->state,
+        .state = (enum lease_state)tombstone->state,
         .token = tombstone->token,
-        .reason = tombstone->reason,
+        .reason = (enum end_reason)tombstone->reason,
         .ended_ms = tombstone->ended_ms,
     };
     return true;
@@ -282,7 +282,7 @@ static uint64_t held(const struct lease_namespace *ns, const struct owner *owner
                      enum lease_state state)
 {
     uint64_t own = owner != NULL ? owner->own_count : ns->own_count;
-    uint64_t del = owner != NULL ? owner->del_count : ns->del_count;
+    uint64_t del = owner != NULL ? owner_del_count(owner) : ns->del_count;
     return (state == LEASE_STATE_DEL ? 0 : own) + (state == LEASE_STATE_OWN ? 0 : del);
 }
 
@@ -383,8 +383,8 @@ static size_t collect(const struct owner *owner, const struct fsm_filter *filter
     if (filter->state != LEASE_STATE_DEL) {
         count += collect_list(&owner->own, filter, now_ms, out_leases);
     }
-    if (filter->state != LEASE_STATE_OWN) {
-        count += collect_list(&owner->del, filter, now_ms,
+    if (filter->state != LEASE_STATE_OWN && owner->del != NULL) {
+        count += collect_list(&owner->del->leases, filter, now_ms,
                               out_leases == NULL ? NULL : out_leases + count);
     }
     return count;

@@ -142,7 +142,7 @@ static const char *check_scalars(const struct fsm *fsm)
     if (fsm->table.forgotten.token > fsm->token || fsm->owners.forgotten_version > fsm->token) {
         return "a token is larger than the counter";
     }
-    if (!list_empty(&fsm->table.loose) || !list_empty(&fsm->owners.loose)) {
+    if (!list_empty(&fsm->table.loose) || fsm->owners.loose.count > 0) {
         return "something was left untidied";
     }
     if (!fsm->bootstrapped && (fsm->table.namespaces.count > 0 || fsm->origins.origins.count > 0)) {
@@ -270,10 +270,10 @@ static const char *check_lease_structures(const struct lease_namespace *ns, uint
 
 static const char *check_owner_lists(const struct owner *owner)
 {
-    const struct list *heads[] = {&owner->own, &owner->del};
-    const uint64_t counts[] = {owner->own_count, owner->del_count};
+    const struct list *heads[] = {&owner->own, owner->del == NULL ? NULL : &owner->del->leases};
+    const uint64_t counts[] = {owner->own_count, owner_del_count(owner)};
     const enum lease_state states[] = {LEASE_STATE_OWN, LEASE_STATE_DEL};
-    for (size_t i = 0; i < 2; i++) {
+    for (size_t i = 0; i < 2 && heads[i] != NULL; i++) {
         uint64_t before = 0;
         uint64_t count = 0;
         for (const struct list *link = heads[i]->next; link != heads[i]; link = link->next) {
@@ -313,7 +313,7 @@ static const char *check_tombstone(const struct fsm *fsm, const struct tombstone
     if (tombstone->ended_ms > fsm->clock_ms) {
         return "a tombstone's time is in the future";
     }
-    switch (tombstone->reason) {
+    switch ((enum end_reason)tombstone->reason) {
     case END_REASON_RELEASED:
     case END_REASON_EXPIRED:
     case END_REASON_SETTLED:
@@ -329,8 +329,9 @@ static const char *check_tombstone(const struct fsm *fsm, const struct tombstone
 
 static const char *check_owner(const struct fsm *fsm, const struct owner *owner, struct sums *sums)
 {
-    bool idle = owner->own_count + owner->del_count == 0;
-    if (expiry_contains(&owner->idle_node) != idle || (idle && owner->idle_ms > fsm->clock_ms)) {
+    bool idle = owner->own_count + owner_del_count(owner) == 0;
+    if (expiry_contains(&owner->idle_node) != idle ||
+        owner_idle_ms(&fsm->owners, owner) > fsm->clock_ms) {
         return "an idle owner is not where it belongs";
     }
     if (idle && owner->departure_count == 0) {
@@ -341,7 +342,7 @@ static const char *check_owner(const struct fsm *fsm, const struct owner *owner,
     }
     sums->owners++;
     sums->idle += idle;
-    sums->owner_digest += owner_digest(owner);
+    sums->owner_digest += owner_digest(&fsm->owners, owner);
     return check_departures(owner, sums);
 }
 

@@ -239,7 +239,8 @@ static void clear_loose_lists(struct fsm *fsm)
 {
     while (list_pop(&fsm->table.loose) != NULL) {
     }
-    while (list_pop(&fsm->owners.loose) != NULL) {
+    while (fsm->owners.loose.count > 0) {
+        expiry_remove(&fsm->owners.loose, expiry_first(&fsm->owners.loose));
     }
 }
 

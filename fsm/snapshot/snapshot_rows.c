@@ -69,7 +69,7 @@ struct snapshot_rows {
     struct key_order_walk walk;
     /* The next record of a lost lease to return from the current state, or NULL. */
     const struct departed *departed;
-    const struct list *departures_head;
+    const struct owner_index *owners;
     uint64_t token; /* the token counter when the snapshot began */
     uint32_t format;
 
@@ -109,7 +109,7 @@ struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
         .departures.left = fsm->owners.departure_count,
         .marks.left = fsm->marks.count,
         .kind = RECORD_KIND_OWNER,
-        .departures_head = &fsm->owners.departures,
+        .owners = &fsm->owners,
         .token = fsm->token,
         .format = fsm->format,
         .digest = fsm->owners.owner_digest + fsm->owners.departure_digest +
@@ -130,7 +130,7 @@ struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
         part->tickets.left = ns->tickets.count;
         namespace_observe(ns, &part->observer, on_record_change);
     }
-    departure_go_to(rows, rows->departures_head->next);
+    departure_go_to(rows, rows->owners->departures.next);
     copy_marks(rows, fsm);
     return rows;
 }
@@ -348,7 +348,7 @@ static void live_pass(struct snapshot_rows *rows)
 static void departure_go_to(struct snapshot_rows *rows, const struct list *link)
 {
     rows->departed = NULL;
-    if (link != rows->departures_head) {
+    if (link != &rows->owners->departures) {
         const struct departed *departed = CONTAINER_OF_CONST(link, struct departed, age_link);
         rows->departed = departed->version <= rows->token ? departed : NULL;
     }
@@ -410,8 +410,9 @@ static uint64_t record_describe(struct snapshot_rows *rows, const void *record, 
         mp_write_bin(out, owner_name(owner));
         mp_write_u64(out, owner->set_version);
         mp_write_u64(out, owner->forgotten_version);
-        mp_write_optional_u64(out, expiry_contains(&owner->idle_node), owner->idle_ms);
-        digest = owner_digest(owner);
+        mp_write_optional_u64(out, expiry_contains(&owner->idle_node),
+                              owner_idle_ms(rows->owners, owner));
+        digest = owner_digest(rows->owners, owner);
         break;
     }
     case RECORD_KIND_DEPARTURE: {

@@ -117,18 +117,17 @@ _Static_assert(sizeof(struct lease) <= 96, "the memory of a million leases is a 
 _Static_assert(TTL_MS_MAX <= UINT32_MAX && KEY_LEN_MAX <= UINT16_MAX, "they fit a lease");
 
 struct tombstone {
-    struct tree_node node; /* entry in the namespace's tree of tombstones, by key */
-    /* Entry in the table's queue of tombstones (records of ended leases), oldest first. */
-    struct expiry_node age_node;
+    struct tree_node node;      /* entry in the namespace's tree of tombstones, by key */
     struct lease_namespace *ns; /* the namespace of the ended lease; not owned */
     uint64_t token;
     uint64_t ended_ms;
-    enum lease_state state;
-    enum end_reason reason;
     uint64_t digest;
-    size_t key_len;
-    size_t owner_len;
-    uint8_t bytes[]; /* the key, followed by the owner's name */
+    /* Entry in the table's queue of tombstones (records of ended leases), oldest first. */
+    struct expiry_node age_node;
+    uint16_t owner_len; /* the key's length is in `node` */
+    uint8_t state;      /* an enum lease_state, stored in one byte */
+    uint8_t reason;     /* an enum end_reason, stored in one byte */
+    uint8_t bytes[];    /* the key, followed by the owner's name */
 };
 
 /* What remains of the history that was dropped: the latest time at which one of its leases ended
@@ -312,11 +311,11 @@ struct tombstone *tombstone_of_age_node(struct expiry_node *node);
 
 static inline struct slice tombstone_key(const struct tombstone *tombstone)
 {
-    return slice_from(tombstone->bytes, tombstone->key_len);
+    return tree_key(&tombstone->node);
 }
 static inline struct slice tombstone_owner(const struct tombstone *tombstone)
 {
-    return slice_from(tombstone->bytes + tombstone->key_len, tombstone->owner_len);
+    return slice_from(tombstone->bytes + tombstone_key(tombstone).len, tombstone->owner_len);
 }
 
 /* Compute the hash of a record from its fields, ignoring the cached `digest`. */

@@ -7,7 +7,8 @@
 #include "fsm/codec/digest.h"
 
 static struct lease *first_lease(const struct mark *mark);
-static struct mark *first_reaching(const struct list *head, bool of_owner, uint64_t token);
+static struct mark *first_purge_reaching(const struct lease_namespace *ns, uint64_t token);
+static struct mark *first_release_reaching(const struct owner *owner, uint64_t token);
 static struct mark *last_of_namespace(const struct lease_namespace *ns);
 static void mark_free(struct marks *marks, struct mark *mark);
 
@@ -42,8 +43,10 @@ void marks_set(struct marks *marks, const struct mark_scope *scope)
     list_append(&marks->all, &mark->link);
     list_append(&mark->ns->marks, &mark->namespace_link);
     if (mark->owner != NULL) {
-        list_append(&mark->owner->marks, &mark->owner_link);
-        mark->owner->mark_upto = mark->upto;
+        if (mark->owner->last_mark != NULL) {
+            list_prepend(&mark->owner->last_mark->owner_link, &mark->owner_link);
+        }
+        mark->owner->last_mark = mark;
     } else {
         mark->ns->purge_upto = mark->upto;
     }
@@ -59,10 +62,10 @@ struct mark *mark_of(const struct lease *lease)
     struct mark *purge = NULL;
     struct mark *release = NULL;
     if (lease->token <= lease_namespace(lease)->purge_upto) {
-        purge = first_reaching(&lease_namespace(lease)->marks, false, lease->token);
+        purge = first_purge_reaching(lease_namespace(lease), lease->token);
     }
-    if (lease->state == LEASE_STATE_OWN && lease->token <= lease->owner->mark_upto) {
-        release = first_reaching(&lease->owner->marks, true, lease->token);
+    if (lease->state == LEASE_STATE_OWN && lease->token <= owner_mark_upto(lease->owner)) {
+        release = first_release_reaching(lease->owner, lease->token);
     }
     if (purge == NULL || release == NULL) {
         return purge != NULL ? purge : release;
@@ -127,16 +130,25 @@ static struct lease *first_lease(const struct mark *mark)
                  : CONTAINER_OF(link, struct lease, owner_link);
 }
 
-static struct mark *first_reaching(const struct list *head, bool of_owner, uint64_t token)
+static struct mark *first_purge_reaching(const struct lease_namespace *ns, uint64_t token)
 {
-    for (struct list *link = head->next; link != head; link = link->next) {
-        struct mark *mark = of_owner ? CONTAINER_OF(link, struct mark, owner_link)
-                                     : CONTAINER_OF(link, struct mark, namespace_link);
-        if (mark->upto >= token && (of_owner || mark->owner == NULL)) {
+    for (struct list *link = ns->marks.next; link != &ns->marks; link = link->next) {
+        struct mark *mark = CONTAINER_OF(link, struct mark, namespace_link);
+        if (mark->upto >= token && mark->owner == NULL) {
             return mark;
         }
     }
     return NULL;
+}
+
+static struct mark *first_release_reaching(const struct owner *owner, uint64_t token)
+{
+    struct mark *mark = owner->last_mark;
+    CHECK(mark != NULL && mark->upto >= token);
+    do {
+        mark = CONTAINER_OF(mark->owner_link.next, struct mark, owner_link);
+    } while (mark->upto < token);
+    return mark;
 }
 
 /* Returns the namespace's latest purge whose leases await removal, or NULL if it has none. */
@@ -160,6 +172,11 @@ static void mark_free(struct marks *marks, struct mark *mark)
     struct owner *owner = mark->owner;
     marks->count--;
     marks->digest -= mark_digest(mark);
+    if (owner != NULL && owner->last_mark == mark) {
+        owner->last_mark = list_linked(&mark->owner_link)
+                               ? CONTAINER_OF(mark->owner_link.prev, struct mark, owner_link)
+                               : NULL;
+    }
     list_remove(&mark->link);
     list_remove(&mark->namespace_link);
     list_remove(&mark->owner_link);
@@ -167,9 +184,5 @@ static void mark_free(struct marks *marks, struct mark *mark)
     if (owner == NULL) {
         struct mark *last = last_of_namespace(ns);
         ns->purge_upto = last == NULL ? 0 : last->upto;
-    } else {
-        owner->mark_upto = list_empty(&owner->marks)
-                               ? 0
-                               : CONTAINER_OF(owner->marks.prev, struct mark, owner_link)->upto;
     }
 }

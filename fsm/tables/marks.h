@@ -19,7 +19,9 @@ struct mark {
     struct list link;
     /* Link in the namespace's list of pending purges and release_alls. */
     struct list namespace_link;
-    struct list owner_link;     /* link in the owner's list of pending release_alls */
+    /* Link in the ring of the owner's pending release_alls. The ring has no head: the oldest
+     * follows the owner's `last_mark`. */
+    struct list owner_link;
     struct lease_namespace *ns; /* the namespace whose leases were ended; not owned */
     /* The owner whose leases a release_all ended, or NULL for a purge of the namespace.
      * Borrowed. */
@@ -54,11 +56,18 @@ struct mark_scope {
 };
 void marks_set(struct marks *marks, const struct mark_scope *scope);
 
+/* Returns the token up to which release_all has ended the owner's leases, except teardown markers;
+ * 0 if none of them awaits removal. */
+static inline uint64_t owner_mark_upto(const struct owner *owner)
+{
+    return owner->last_mark == NULL ? 0 : owner->last_mark->upto;
+}
+
 /* Returns true if a release_all or purge has ended the lease, which then counts as absent. */
 static inline bool lease_marked(const struct lease *lease)
 {
     return lease->token <= lease_namespace(lease)->purge_upto ||
-           (lease->state == LEASE_STATE_OWN && lease->token <= lease->owner->mark_upto);
+           (lease->state == LEASE_STATE_OWN && lease->token <= owner_mark_upto(lease->owner));
 }
 
 /* Returns the mark of the earliest purge or release_all that ended the lease, or NULL if none

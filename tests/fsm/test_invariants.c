@@ -95,10 +95,14 @@ UNIT(test_invariants__notice_broken_records)
     assert_non_null(invariants_check(fsm));
     lease->key[0]++;
     check_noticed(fsm, &space->keys.hash_key.words[0], 1);
-    check_noticed(fsm, &lease->owner->own_count, 7);
+    lease->owner->own_count++;
+    assert_non_null(invariants_check(fsm));
+    lease->owner->own_count--;
     check_noticed(fsm, &lease->owner->set_version, UINT64_MAX);
     check_noticed(fsm, &lease->owner->forgotten_version, UINT64_MAX);
-    check_noticed(fsm, &lease->owner->departure_count, 0);
+    lease->owner->departure_count++;
+    assert_non_null(invariants_check(fsm));
+    lease->owner->departure_count--;
     struct tombstone *tombstone = tombstone_find(space, slice_text("m"));
     check_noticed(fsm, &tombstone->token, 0);
     check_noticed(fsm, &tombstone->ended_ms, 11);

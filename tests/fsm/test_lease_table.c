@@ -3,6 +3,7 @@
  * all sums and estimates are back at zero when everything is gone. */
 #include "fsm/tables/lease_table.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "fsm/tables/marks.h"
@@ -100,6 +101,27 @@ UNIT_WITH(test_lease_table__a_namespace_lives_as_long_as_something_is_in_it, set
     assert_true(tables->owners.owner_digest == 0 && tables->owners.memory_len == 0);
 }
 
+/* docs/sizing.md rests on these sizes. The allocator adds up to 23 bytes to each record. */
+UNIT_WITH(test_lease_table__an_owner_for_each_lock_takes_few_bytes, setup, teardown)
+{
+    struct tables *tables = *state;
+    char name[54]; /* as long as the Go client's */
+    (void)snprintf(name, sizeof name, "%053d", 1);
+    struct lease *lease = add(tables, "ns", name, "k", 10);
+    struct owner *owner = lease->owner;
+    assert_in_range(tables->owners.memory_len, 1, 200);
+
+    struct departing departing = {slice_text("k"), lease->token, END_REASON_RELEASED, 2};
+    owner_depart(&tables->owners, owner, &departing);
+    drop(tables, lease);
+    assert_in_range(tables->owners.memory_len + sizeof(struct expiry_entry), 1, 300);
+
+    uint64_t before_len = tables->table.memory_len;
+    struct tombstone_end end = {.owner = owner_name(owner), .state = LEASE_STATE_OWN, .token = 1};
+    tombstone_add(&tables->table, owner->ns, slice_text("k"), &end);
+    assert_in_range(tables->table.memory_len - before_len, 1, 144);
+}
+
 UNIT_WITH(test_lease_table__first_due_is_by_expiry_then_namespace_then_key, setup, teardown)
 {
     struct tables *tables = *state;
@@ -167,7 +189,7 @@ UNIT_WITH(test_lease_table__a_regrant_moves_to_the_end_of_the_tokens, setup, tea
     assert_int_equal(tables->table.own_count, 1);
     assert_int_equal(tables->table.del_count, 1);
     assert_int_equal(first->owner->own_count, 1);
-    assert_int_equal(first->owner->del_count, 1);
+    assert_int_equal(owner_del_count(first->owner), 1);
     /* The same token again leaves it where it is. */
     struct lease *third = add(tables, "ns", "A", "3", 10);
     lease_regrant(&tables->table, first, first->owner, &grant);
@@ -320,7 +342,7 @@ UNIT_WITH(test_marks__a_lease_belongs_to_the_mark_that_was_set_first, setup, tea
     assert_true(tables->marks.digest == 0);
     assert_int_equal(space->marked, 0);
     assert_int_equal(space->purge_upto, 0);
-    assert_int_equal(a3->owner->mark_upto, 0);
+    assert_int_equal(owner_mark_upto(a3->owner), 0);
     assert_false(lease_marked(a3));
 }
 
@@ -334,8 +356,27 @@ UNIT_WITH(test_marks__a_mark_goes_with_its_last_lease_whatever_the_order, setup,
     set_mark(tables, lease_namespace(one), one->owner, 1);
     drop(tables, two);
     assert_int_equal(tables->marks.count, 1);
-    assert_true(one->owner->mark_upto == first_upto);
+    assert_true(owner_mark_upto(one->owner) == first_upto);
     drop(tables, one);
+    assert_int_equal(tables->marks.count, 0);
+}
+
+UNIT_WITH(test_marks__a_lease_belongs_to_the_first_release_all_after_it, setup, teardown)
+{
+    struct tables *tables = *state;
+    const char *keys[] = {"1", "2", "3", "4"};
+    struct lease *leases[4];
+    for (size_t i = 0; i < 4; i++) {
+        leases[i] = add(tables, "ns", "A", keys[i], 10);
+        set_mark(tables, lease_namespace(leases[i]), leases[i]->owner, 1);
+    }
+    const size_t order[] = {1, 3, 0, 2};
+    for (size_t gone = 0; gone < 4; gone++) {
+        for (size_t i = gone; i < 4; i++) {
+            assert_int_equal(mark_of(leases[order[i]])->upto, leases[order[i]]->token + 1);
+        }
+        drop(tables, leases[order[gone]]);
+    }
     assert_int_equal(tables->marks.count, 0);
 }
 
