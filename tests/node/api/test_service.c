@@ -82,9 +82,15 @@ static enum status on_snapshot(void *ctx, const struct proto_request *request, u
     return STATUS_OK;
 }
 
+static void (*at_next_hello)(void); /* called once, in the middle of the loop's turn */
+
 static void on_hello(void *ctx, struct fields *out_fields)
 {
     (void)ctx;
+    if (at_next_hello != NULL) {
+        at_next_hello();
+        at_next_hello = NULL;
+    }
     fields_add_text(out_fields, "cluster_id", "c1");
 }
 
@@ -129,6 +135,7 @@ static int setup(void **state)
         .loop = bed.loop, .log = quiet, .dispatch = sim->nodes[leader].dispatch});
     service = service_create(&(struct service_config){
         .loop = bed.loop,
+        .dispatch = sim->nodes[leader].dispatch,
         .node = {.access = control,
                  .reconfigure = on_order,
                  .cluster_init = on_cluster_init,
@@ -162,14 +169,19 @@ static int teardown(void **state)
     return 0;
 }
 
-static int send_request(const struct proto_request *request)
+static void write_request(int fd, const struct proto_request *request)
 {
     struct buf out;
     buf_init(&out, 1000);
     proto_encode_request(request, &out);
-    int fd = bed_connect(&bed);
     assert_int_equal(bed_write(fd, buf_slice(&out)), out.len);
     buf_deinit(&out);
+}
+
+static int send_request(const struct proto_request *request)
+{
+    int fd = bed_connect(&bed);
+    write_request(fd, request);
     return fd;
 }
 
@@ -290,6 +302,38 @@ UNIT_WITH(test_service__a_hand_over_past_its_deadline_is_not_begun, setup, teard
     int fd = ask(7, 1);
     assert_int_equal(status_api_error(reply_of(fd).status), API_ERROR_UNAVAILABLE);
     assert_null(task);
+    (void)close(fd);
+}
+
+static int late_fd;
+
+static void ask_with_longest_deadline(void)
+{
+    write_request(late_fd, &(struct proto_request){
+                               .id = 1,
+                               .method = PROTO_METHOD_CLUSTER_TRANSFER,
+                               .node_id = 7,
+                               .deadline_ns = loop_clock_ns() + ms_to_ns(DEADLINE_MS_MAX),
+                           });
+}
+
+/* Two sockets are readable when a turn begins. While the node serves the first, the second's client
+ * reads its clock and sends a request, which the node reads in the same turn. */
+UNIT_WITH(test_service__the_longest_deadline_may_be_set_in_mid_turn, setup, teardown)
+{
+    const struct proto_request hello = {.id = 1, .method = PROTO_METHOD_HELLO};
+    int fd = bed_connect(&bed);
+    late_fd = bed_connect(&bed);
+    drive_for(bed.loop, 10);
+    at_next_hello = ask_with_longest_deadline;
+    write_request(fd, &hello);
+    write_request(late_fd, &hello);
+    assert_true(drive(bed.loop, asked, NULL));
+    (void)close(fd);
+    (void)close(late_fd);
+
+    fd = ask(7, loop_clock_ns() + ms_to_ns(2 * DEADLINE_MS_MAX));
+    assert_string_equal(reply_of(fd).violation.field, "deadline_ns");
     (void)close(fd);
 }
 
