@@ -83,11 +83,12 @@ struct http_request {
     bool waits;    /* counted in http->waiting_count */
     const char *method;
     const char *path;
-    char *query;       /* while request_line.c hides it from libmicrohttpd; otherwise NULL */
-    char query_first;  /* its first character, in whose place is a NUL meanwhile */
-    bool has_stand_in; /* libmicrohttpd has a Host header that the client has not sent */
-    struct slice host; /* the value of the client's Host header; otherwise empty */
-    struct buf upload; /* the request's body until it is routed; counted in http->uploads_len */
+    char *query;         /* while request_line.c hides it from libmicrohttpd; otherwise NULL */
+    char query_first;    /* its first character, in whose place is a NUL meanwhile */
+    bool has_stand_in;   /* libmicrohttpd has a Host header that the client has not sent */
+    struct slice host;   /* the value of the client's Host header; otherwise empty */
+    struct buf upload;   /* the request's body until it is routed; counted in http->uploads_len */
+    size_t received_len; /* the bytes of that body that have arrived, also if it was shed */
     struct slice target_host;       /* host and port of an absolute request URL; otherwise empty */
     const struct http_route *route; /* NULL if no route matches the request's path */
 

@@ -18,6 +18,7 @@ struct query_walk {
 static enum MHD_Result on_query_pair(void *ctx, enum MHD_ValueKind kind, const char *name,
                                      size_t name_len, const char *value, size_t value_len);
 static void on_hang_up(void *ctx);
+static void send_in_mid_body(struct http_request *request, const struct http_reply *reply);
 static void add_upload(struct http_request *request, struct slice bytes);
 static void forget_upload(struct http_request *request);
 static void make_room_for_body(struct http *http, size_t len);
@@ -88,6 +89,10 @@ void http_reply(struct http_request *request, const struct http_reply *reply)
     }
     CHECK(request->state == REQUEST_STATE_ROUTED || request->state == REQUEST_STATE_HELD);
     CHECK(reply->body.len <= HTTP_BODIES_LEN_MAX);
+    if (request->received_len > HTTP_UPLOAD_LEN_MAX) {
+        send_in_mid_body(request, reply);
+        return;
+    }
     if (request->was_held) {
         request->http->held_bodies_len += reply->body.len;
     } else {
@@ -173,11 +178,17 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
             request_enter(request, REQUEST_STATE_READING);
         }
         request->was_held = request->was_read = request->is_shed = false;
+        request->received_len = 0;
         request->method = method;
         if (!head_check(request, path, version)) {
             return MHD_NO;
         }
     } else if (*upload_len > 0) {
+        request->received_len += *upload_len;
+        if (request->received_len > HTTP_UPLOAD_LEN_MAX) {
+            request_refuse_upload(request);
+            return MHD_NO;
+        }
         add_upload(request, slice_from(upload, *upload_len));
         *upload_len = 0;
     } else if (request->state == REQUEST_STATE_READING) {
@@ -218,9 +229,7 @@ void request_route(struct http_request *request)
     const struct http_route *route = request->route;
     CHECK(request->state == REQUEST_STATE_QUEUED);
     request_enter(request, REQUEST_STATE_ROUTED);
-    if (buf_overflown(&request->upload)) {
-        request_refuse_upload(request);
-    } else if (request->is_shed) {
+    if (request->is_shed) {
         request_refuse(request, MHD_HTTP_SERVICE_UNAVAILABLE,
                        "Too many large bodies are arriving at this node.");
     } else if (route == NULL && !request->is_api) {
@@ -376,9 +385,24 @@ static void on_hang_up(void *ctx)
     request_take_back(ctx);
 }
 
+/* Writes the refusal of a chunked body that is too long directly to the socket. The body may never
+ * end, and libmicrohttpd cannot answer in the middle of one. The connection must then be closed. */
+static void send_in_mid_body(struct http_request *request, const struct http_reply *reply)
+{
+    char text[2 * LINE_LEN];
+    int len =
+        snprintf(text, sizeof text,
+                 "HTTP/1.1 %u %s\r\nConnection: close\r\nCache-Control: no-store\r\n"
+                 "Content-Type: %s\r\nContent-Length: %zu\r\n\r\n%.*s",
+                 reply->code, MHD_get_reason_phrase_for(reply->code), reply->type, reply->body.len,
+                 request->is_head ? 0 : (int)reply->body.len, (const char *)reply->body.base);
+    CHECK(len > 0 && (size_t)len < sizeof text);
+    request_enter(request, REQUEST_STATE_REPLYING);
+    (void)send(request->socket.fd, text, (size_t)len, MSG_NOSIGNAL | MSG_DONTWAIT);
+}
+
 /* Adds a piece to the request's body, and sheds the oldest other bodies until it fits below
- * UPLOADS_LEN_MAX. Those, and a chunked body that is too long, are discarded to their end and
- * refused then, because libmicrohttpd cannot answer in the middle of one. */
+ * UPLOADS_LEN_MAX. Those are discarded to their end, and refused then. */
 static void add_upload(struct http_request *request, struct slice bytes)
 {
     struct http *http = request->http;

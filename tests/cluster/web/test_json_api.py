@@ -160,7 +160,8 @@ def check_bodies(node, api):
     # A newer libmicrohttpd refuses an unknown coding itself, with 501.
     check(exchange("Transfer-Encoding: gzip") in ([400], [501]), "an unknown coding")
     expect(api.ask("POST", "count", b"{}".ljust(262144)), 200)
-    expect(api.ask("POST", "count", iter([b"{", b"}"])), 200)
+    for _ in range(2):  # each request of a connection has the whole limit
+        expect(api.ask("POST", "count", iter([b"{", b"}", b" " * 262142])), 200)
     expect(api.ask("POST", "count", iter([b"{}", b" " * 262143])), 413, "256 KiB")
 
 
@@ -170,6 +171,10 @@ def check_early_refusals(node, token_file):
     for tls in True, False:
         with HttpApi(node, token_file, tls) as api:
             expect(api.ask("POST", "count", body), 413, "256 KiB")
+            expect(api.ask("POST", "count", iter([body])), 413, "256 KiB")
+            api.send("POST", "count", headers={"Transfer-Encoding": "chunked"})
+            api.connection.send(b"40001\r\n" + body[:0x40001] + b"\r\n")  # and no last chunk
+            expect(api.receive(), 413, "256 KiB", "TOO_LARGE")
             api.send("POST", "count", body, {"Transfer-Encoding": "gzip"})
             with api.connection.getresponse() as refusal:  # libmicrohttpd 1.0 sends its own page
                 check(refusal.status in (400, 501), f"an unknown encoding gives {refusal.status}")
