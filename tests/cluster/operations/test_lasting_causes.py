@@ -2,8 +2,10 @@
 import contextlib
 import os
 import pathlib
+import resource
 import shutil
 import socket
+import ssl
 
 import pytest
 
@@ -13,6 +15,7 @@ from ephemeral_nodes import Sidecar, invite
 from forming import configure, make_secret, take, voters, wait_formed
 from harness import Cluster, check, free_port, wait_until
 from hosts import Names, Network
+from http_pages import get
 from node_reports import findings, lines_of, metric, wait_for_problems
 from renewal_load import Keeper
 from rolling_restarts import restart_in_turn
@@ -79,6 +82,34 @@ def case_certificate_beside_old_key(port):
         wait_until(has_logged, "the port tries the new files", pause_s=0.1)
         expect_warning_until_repair(cluster, node, "certificate_retained", [key],
                                     lambda: shutil.copy(new_key, key))
+
+
+@pytest.mark.quick
+def case_certificate_after_failed_open():
+    """The node has no descriptor left when it first tries the renewed files."""
+    with Cluster(1, ["--voters=1"], ready=False) as cluster:
+        [node] = cluster.nodes
+        used = make_certificate(cluster, "used", "-nodes", "-days", "90")
+        renewed = make_certificate(cluster, "renewed", "-nodes", "-days", "90")
+        address = ("127.0.0.1", free_port())
+        node.options += [f"--http={address[0]}:{address[1]}", f"--http-tls-cert={used[0]}",
+                         f"--http-tls-key={used[1]}"]
+        cluster.start()
+        pid, nofile = node.process.pid, resource.RLIMIT_NOFILE
+        limits = resource.prlimit(pid, nofile)
+        with socket.create_connection(address) as client:
+            get(address, "/livez")  # so the node has accepted the client
+            resource.prlimit(pid, nofile, (0, limits[1]))
+            for source, target in zip(renewed, used):
+                shutil.copy(source, target)
+            client.sendall(b"\x16")  # the first byte of TLS
+            wait_until(lambda: "http_certificate_retained" in node.tail(), "the load fails")
+            resource.prlimit(pid, nofile, limits)
+        wanted = pathlib.Path(renewed[0]).read_text()
+        wait_until(lambda: ssl.get_server_certificate(address) == wanted, "it is renewed", 10,
+                   pause_s=0.1)
+        check(f"{used[0]}: Too many open files" in node.tail(), f"no cause: {node.tail()}")
+        wait_for_problems(cluster, node)
 
 
 @pytest.mark.parametrize("option", ["http-password", "redis-password", "bootstrap-secret"])
