@@ -185,3 +185,32 @@ def case_emptied_voter_not_for_a_repeated_join():
         second.start(join=token)
         wait_until(second.is_member, "it joins")
         check("joining" not in os.listdir(second.data), "its key still counts as unused")
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_emptied_voter_had_a_dead_token():
+    """A node asks a cluster that is gone, and then makes its own. Its key has thus been used, so
+    without its log it joins under a new id."""
+    with Cluster(3, options=("--reserve", "1MiB"), ready=False) as cluster:
+        other, node, third = cluster.nodes
+        cluster.found()
+        token = cluster.entrance(other)
+        other.kill()
+        shutil.rmtree(other.data)
+        node.start(join=token)
+        wait_until(node.status, "it answers")
+        node.kill()
+        node.start()
+        wait_until(node.status, "it answers")
+        check(cluster.cli(node, "cluster", "init")[0] == 0, "cluster init")
+        cluster.wait_ready([node])
+        for joiner in other, third:
+            joiner.start(join=cluster.entrance(node))
+        wait_until(lambda: cluster.count_voters() == 3, "three voters")
+        old_id, token = node.status()["node_id"], cluster.entrance(node)
+        node.stop()
+        keep_only(node, "credentials", "joining", "peers")
+        node.start(join=token)
+        wait_until(node.is_member, "it joins")
+        check(node.status()["node_id"] != old_id, "it has its old id without its log")
