@@ -111,7 +111,8 @@ static bool read_record(struct context *context, const char *path, struct voter_
     char found[FILE_LEN_MAX] = "";
     struct buf bytes;
     buf_init(&bytes, FILE_LEN_MAX - 1);
-    if (context_read(context, path, &bytes, &(bool){false}) == STATUS_OK && bytes.len > 0) {
+    if (context_read(context, path, CONTEXT_ADVICE_DELETE, &bytes, &(bool){false}) == STATUS_OK &&
+        bytes.len > 0) {
         memcpy(found, bytes.base, bytes.len);
     }
     buf_deinit(&bytes);

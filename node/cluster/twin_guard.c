@@ -155,7 +155,8 @@ static bool read_mark(struct context *context, const char *path,
     struct buf text;
     buf_init(&text, PEER_ADDRESS_LEN_MAX - 1);
     bool absent = false;
-    if (context_read(context, path, &text, &absent) == STATUS_OK && text.len > 0) {
+    if (context_read(context, path, CONTEXT_ADVICE_REPLACE, &text, &absent) == STATUS_OK &&
+        text.len > 0) {
         memcpy(out_address, text.base, text.len);
         out_address[text.len] = '\0';
     }

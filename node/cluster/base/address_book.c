@@ -51,7 +51,9 @@ void address_book_load(struct address_book *book)
     struct buf text;
     buf_init(&text, PEER_TABLE_FILE_LEN_MAX);
     bool absent = false;
-    enum status st = context_read(book->context, path, &text, &absent);
+    const char *advice =
+        CONTEXT_ADVICE_DELETE ", and start the node once with a member's address in `join`";
+    enum status st = context_read(book->context, path, advice, &text, &absent);
     if (st == STATUS_OK) {
         st = peer_table_decode(&book->peers, buf_slice(&text));
     }

@@ -84,8 +84,9 @@ void roster_load(struct roster *roster)
     buf_init(&expected, MEMBER_FILE_LEN_MAX);
     membership_text(roster, &expected);
     bool absent = false;
-    roster->admitted = context_read(roster->context, path, &text, &absent) == STATUS_OK &&
-                       slice_equal(buf_slice(&text), buf_slice(&expected));
+    roster->admitted =
+        context_read(roster->context, path, CONTEXT_ADVICE_REPLACE, &text, &absent) == STATUS_OK &&
+        slice_equal(buf_slice(&text), buf_slice(&expected));
     buf_deinit(&text);
     buf_deinit(&expected);
 }

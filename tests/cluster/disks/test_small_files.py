@@ -295,3 +295,22 @@ def case_unread_file_skips_no_refusal():
                               env=os.environ | traps, capture_output=True, text=True, check=False)
         check(done.returncode != 0 and "identity: Input/output error" in done.stderr, str(done))
         check(mark.exists(), "the node was recovered")
+
+
+@pytest.mark.quick
+def case_unreadable_hint_is_deleted():
+    """The node can do without `peers` and `seniority`, and says so if it cannot read them."""
+    with Cluster(3, options=OPTIONS) as cluster:
+        first, node, _ = cluster.nodes
+        token = take(first, "old")
+        wait_until(lambda: "seniority" in os.listdir(first.data), "its files")
+        for member, name, join in (node, "peers", first.address), (first, "seniority", None):
+            member.stop()
+            member.start(traps={"TRAP_FAULT": "fail/read@1+", "TRAP_ONLY": name})
+            check(member.process.wait(10) == DISK_FAILED, member.tail(3))
+            member.end()
+            check("delete the file" in member.tail(3), f"no advice: {member.tail(3)}")
+            pathlib.Path(member.data, name).unlink()
+            member.start(join=join)
+            cluster.wait_ready()
+            expect_held(member, "old", token)
