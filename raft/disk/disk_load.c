@@ -42,7 +42,7 @@ static void fail_snapshot(struct disk *disk, const char *meta_name, const char *
 }
 
 /* Returns true if the newest snapshot that has both of its files is another one than that of
- * `meta_name`. Goes by the names in the directory alone, and returns false if it can't read them. */
+ * `meta_name`. Goes by the names alone, and returns false if it can't list them. */
 static bool is_obsolete(const struct disk *disk, const char *meta_name)
 {
     char path[PATH_LEN_MAX + 8];
