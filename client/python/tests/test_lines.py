@@ -1,6 +1,7 @@
 """Crowds of equal waiters in virtual time: how many need a connection, their order, their pace."""
 
 import asyncio
+import sys
 from dataclasses import dataclass, field
 from itertools import pairwise
 
@@ -365,3 +366,55 @@ async def test_a_final_refusal_ends_a_wait_behind_the_front(world, remote):
     crowd = Crowd(world)
     await crowd.gather(call, [*CROWD[:FEW], "stale"])
     assert crowd.tasks[-1].result().kind is Kind.STALE
+
+
+@pytest.mark.parametrize("path", ["socket", "network_port"])
+async def test_a_fair_waiter_costs_no_more_in_a_long_line(world, request, monkeypatch, path):
+    """Counts the steps in ``lines``. At the socket, half of the waiters have a slot."""
+    if path == "network_port":
+        request.getfixturevalue("remote")
+    client, size, steps = world.client(), slots._size, 0
+
+    def trace(frame, *_):
+        nonlocal steps
+        steps += frame.f_code.co_filename == lines.__file__
+        return trace if frame.f_code.co_filename == lines.__file__ else None
+
+    async def call():
+        await (await ASKS["fair lock"](client, ttl_ms=TTL_MS)).release()
+
+    async def steps_each(count):
+        monkeypatch.setattr(
+            slots, "_size", lambda lane: count // 2 if lane is slots.Lane.WAIT else size(lane))
+        held = await ASKS["fair lock"](client, ttl_ms=TTL_MS)
+        before, tracer = steps, sys.gettrace()
+        sys.settrace(trace)
+        try:
+            crowd = asyncio.gather(*(call() for _ in range(count)))
+            await world.at(world.ms + 200)
+            await held.release()
+            await crowd
+        finally:
+            sys.settrace(tracer)
+        return (steps - before) / count
+
+    assert await steps_each(120) < 1.3 * await steps_each(30)
+
+
+def test_joining_and_leaving_a_long_line_takes_few_comparisons():
+    class Index(int):
+        def __eq__(self, other):
+            compared.append(other)
+            return int(self) == int(other)
+
+    compared, line = [], lines.Line(1, has_rear=True)
+    members = [lines.Member(str(number), "box", lambda: None) for number in range(500)]
+    for member in members:
+        line.put(member)
+    for number, member in enumerate(members):
+        member.rank = (Index(number), 0)
+        line.put(member)
+    assert list(line.members()) == members
+    for member in members:
+        line.remove(member)
+    assert len(line) == 0 and len(compared) < 100 * len(members)

@@ -132,8 +132,8 @@ class Contender(Member):
     def note_wait(self) -> None:
         """It sends a wait to the node, which renews the ticket from now on."""
         self.is_doubtful |= self._has_ticket and (self.rank is None or now_ns() >= self.lapse_ns)
-        self.is_at_node, self.lapse_ns, self.expiry_ms = True, NEVER_NS, None
-        self.must_withdraw = False
+        self._line.locate(self, is_at_node=True)
+        self.lapse_ns, self.expiry_ms, self.must_withdraw = NEVER_NS, None, False
         if self.rank is None:
             self.rank = self._line.latest
             self._line.put(self)
@@ -153,13 +153,15 @@ class Contender(Member):
             lapse_ns = sent_ns + self._ticket_ms * NS_PER_MS
             self.lapse_ns = self._half_life_ns() if self.is_at_node else lapse_ns
             self.expiry_ms = position.clock_ms + self._ticket_ms
-        self.is_at_node, self._polled_ns, self._calls_heard = False, now_ns(), calls
+        line.locate(self, is_at_node=False)
+        self._polled_ns, self._calls_heard = now_ns(), calls
         if self.rank is None:
             self.rank, self.is_doubtful = (position.index, position.place), False
             self.is_front = not line.has_rear
             line.put(self)
         elif has_expired:
-            self.is_doubtful, is_news = False, True
+            is_news = True
+            line.trust(self)
             line.requeue_behind(self, position.clock_ms)
         by_permits = self._has_ticket and bool(refusal.blocked and refusal.blocked.key != self.key)
         if by_permits != self._by_permits:
@@ -177,7 +179,8 @@ class Contender(Member):
         line = self._line
         line.note_failure()
         if self.is_at_node or is_unknown:
-            self.is_at_node, self.is_front = False, self.is_front and line.is_short()
+            line.locate(self, is_at_node=False)
+            self.is_front = self.is_front and line.is_short()
             if self._has_ticket:
                 self.is_doubtful, self.expiry_ms, line.may_have_lapsed = True, None, True
                 self.lapse_ns = min(self.lapse_ns, self._lapse_after_failure_ns())
