@@ -8,6 +8,7 @@ import { test } from "node:test";
 
 import { Credentials } from "../../client/node/src/credentials.mjs";
 import { Lines } from "../../client/node/src/lines.mjs";
+import { Owners } from "../../client/node/src/owners.mjs";
 import { Pool } from "../../client/node/src/pool.mjs";
 import { Session } from "../../client/node/src/session.mjs";
 import { Slots } from "../../client/node/src/slots.mjs";
@@ -114,6 +115,41 @@ test("a line is in the order of the log, and lapsed and unsure members hold up n
   lines.leave("a", members[1]);
   lines.rank("a");
   assert.deepEqual([ranks[0], ranks[2]], [1, 0]);
+});
+
+test("a waiter costs no more in a long line than in a short one", (t) => {
+  const ranks = t.mock.method(Waiter.prototype, "setRank");
+  const line = lineOf(t, 300);
+  for (let number = 0; number < 300; number++) line.leave(number);
+  assert.ok(ranks.mock.callCount() < 300 * 15, `${ranks.mock.callCount()} ranks were set`);
+
+  let reads = 0;
+  const lines = new Lines();
+  for (let at = 0; at < 300; at++) lines.join("a", { get index() { return reads++, at; } });
+  assert.ok(reads < 300 * 5, `${reads} positions were read`);
+});
+
+test("holds of one key get different owners, without a search", (t) => {
+  const owners = new Owners();
+  const lookups = [t.mock.method(Set.prototype, "has"), t.mock.method(Map.prototype, "get")];
+  const loans = Array.from({ length: 300 }, () => owners.borrow("hot"));
+  const count = lookups[0].mock.callCount() + lookups[1].mock.callCount();
+  t.mock.restoreAll();
+  assert.ok(count < 300 * 5, `${count} lookups`);
+  assert.equal(new Set(loans.map(({ owner }) => owner)).size, 300);
+  assert.equal(owners.borrow("cold").owner, loans[0].owner);
+});
+
+test("a key gets an owner again only if that was given back as reusable", () => {
+  const owners = new Owners(), barred = new Set([owners.borrow("hot").owner]);
+  for (let turn = 0; turn < 2500; turn++) {
+    const first = owners.borrow("hot");
+    first.giveBack(true);
+    const { owner, giveBack } = owners.borrow("hot");
+    assert.ok(owner === first.owner && !barred.has(owner));
+    barred.add(owner);
+    giveBack(false);
+  }
 });
 
 test("four waiters of a lock wait at a node, and the next follows when one leaves", async (t) => {

@@ -23,8 +23,9 @@ export class Lines {
   /** @param {string} name @param {Member} member must `leave` before its position changes */
   join(name, member) {
     const line = this.#lines.get(name) ?? [];
-    line.push(member);
-    line.sort((a, b) => a.index - b.index || a.place - b.place);
+    let at = line.length;
+    while (at && (line[at - 1].index - member.index || line[at - 1].place - member.place) > 0) at--;
+    line.splice(at, 0, member);
     this.#lines.set(name, line);
   }
 
@@ -51,15 +52,17 @@ export class Lines {
    * since they draw new tickets behind the others.
    * @param {string} name
    * @param {number} aheadMax it skips the members that have more live ones ahead
+   * @param {Member} [joined] a live member, which learns that even if it is skipped
    */
-  rank(name, aheadMax = Infinity) {
+  rank(name, aheadMax = Infinity, joined = undefined) {
     const now = performance.now();
     // The cluster's clock stands still while it is down. If tickets have survived that, the order
     // of their polls does not matter, and they must be renewed before they do expire.
     const abreast = now - this.keptAt < 1000 ? POLLS_MAX : 1;
     let liveCount = 0, lapsedCount = 0;
     for (const member of this.#lines.get(name) ?? []) {
-      if (liveCount > aheadMax) return;
+      if (liveCount > aheadMax) return joined?.setRank(joined.mayBeEarlier ? 0 : liveCount, false);
+      if (member === joined) joined = undefined;
       if (now > member.lapsesAt) {
         member.setRank(Math.floor(lapsedCount++ / abreast), true);
       } else {

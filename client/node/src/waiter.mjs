@@ -82,7 +82,8 @@ export class Waiter {
     if (this.#isLapsed) this.#lines.keptAt = isNew ? -Infinity : now;
     if (isNew) Object.assign(this, { index, place: Number(refusal.place) });
     if (isMoved) this.#moveTo(line);
-    if (isMoved || hasMissed || this.#isLapsed) this.#lines.rank(line);
+    if (hasMissed || this.#isLapsed) this.#lines.rank(line);
+    else if (isMoved) this.#lines.rank(line, this.#front, this);
     this.#poll = void this.#poll?.release();
   }
 
@@ -139,8 +140,7 @@ export class Waiter {
   leave(isGranted) {
     if (isGranted) this.#lines.noteGrant(this.#line, this);
     this.#lines.leave(this.#line, this);
-    // The next lapsed waiter may be anywhere in the line. A live one makes room only at the front.
-    this.#lines.rank(this.#line, this.#isLapsed ? Infinity : this.#front);
+    this.#moveUp(this.#line);
     this.#wait?.release();
     this.#poll?.release();
   }
@@ -165,7 +165,13 @@ export class Waiter {
     const left = this.#line;
     this.#lines.leave(left, this);
     this.#lines.join((this.#line = line), this);
-    if (left !== line) this.#lines.rank(left);
+    if (left !== line) this.#moveUp(left);
+  }
+
+  // The next lapsed waiter may be anywhere in the line. A live one makes room only at the front.
+  /** @param {string} left */
+  #moveUp(left) {
+    this.#lines.rank(left, this.#isLapsed ? Infinity : this.#front);
   }
 
   #noticeLapse() {
