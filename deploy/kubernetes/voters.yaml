@@ -74,7 +74,7 @@ spec:
           image: tenure:0.14.0
           command: [tenure, cluster, secret, /var/lib/tenure/dashboard-password]
           resources:
-            requests: {cpu: 100m, memory: 1Gi}
+            requests: {cpu: 100m, memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -157,7 +157,7 @@ spec:
                         sleep 1
                     done
           resources: # the memory is for a full table at the default leases_max and tombstones_max
-            requests: {cpu: 100m, memory: 1Gi}
+            requests: {cpu: 100m, memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -1,4 +1,5 @@
-/* The estimate is that of docs/sizing.md: short keys, no metadata, and a snapshot being built. */
+/* The estimate is that of docs/sizing.md: short keys, an owner for each lock, no metadata, and a
+ * snapshot being built. `tests/bench/run large` checks it. */
 #include "node/server/memory_check.h"
 
 #include <inttypes.h>
@@ -12,7 +13,7 @@
 #include "node/os/cgroup.h"
 
 #define BASE_BYTES  (48 * MIB) /* the program, its log and its connections */
-#define ENTRY_BYTES 350u       /* a lease or a tombstone */
+#define ENTRY_BYTES 1000u      /* a lease or a tombstone, with its owner */
 #define PERIOD_NS   (2 * NS_PER_S)
 #define REMEDY_LEN  96u
 

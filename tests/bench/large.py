@@ -1,7 +1,8 @@
 """Clusters with large tables, and what is measured on them.
 
 A measurement takes the folder of a release build and a folder for data, makes a cluster of its own
-below the latter, and removes it again. Keys have 40 bytes and belong to 64 owners.
+below the latter, and removes it again. Keys have 40 bytes and belong to 64 owners, except in
+`own_owners`.
 """
 import contextlib
 import json
@@ -12,13 +13,15 @@ import signal
 import subprocess
 import tempfile
 import time
+import uuid
 
 from api import Api, ApiError
-from bed import Cluster
+from bed import Cluster, memory_mb
 
 NAMESPACE = "bench"  # that of bench_load
 OWNERS = 64
 BATCH_KEYS = 2000
+PIPELINE = 800  # requests in flight, which must fit a socket's buffer
 LONG_TTL_MS = 3_600_000
 DEADLINE_S = 120.0
 REST_S = 15.0  # long enough for a snapshot that is under way to be stored or sent
@@ -134,6 +137,45 @@ def waits_over_snapshots(leader, sockets, snapshots):
             while bulk.sent_s:
                 bulk.receive()
     return sorted(waits)
+
+
+def lock_each(api: Api, locks: int, release: bool) -> None:
+    """Claims so many new keys, each with its own owner of 70 bytes, as `tenure hold` names one."""
+    def call_all(verb: str, calls: list[dict[str, object]]) -> None:
+        api.socket.sendall(b"".join(api.pack([0, number, verb, call])
+                                    for number, call in enumerate(calls, api.next_id)))
+        api.next_id += len(calls)
+        for _ in calls:
+            if error := api.message()[2]:
+                raise SystemExit(f"bench: a {verb} got {error}")
+
+    process = f"web-12345678:{uuid.uuid4()}"
+    for first in range(0, locks, PIPELINE):
+        batch = [{"namespace": NAMESPACE, "key": f"sbx-{random.getrandbits(144):036x}",
+                  "owner": f"{process}/lock-{random.getrandbits(60):015x}"}
+                 for _ in range(min(PIPELINE, locks - first))]
+        call_all("claim", [{**lock, "ttl_ms": LONG_TTL_MS} for lock in batch])
+        if release:
+            call_all("release", batch)
+
+
+def own_owners(programs: str, folder: str, leases: int, tombstones: int) -> dict[str, float]:
+    """MiB of a single node with an owner for each lock: when it is filled, and at its peak, which
+    includes a snapshot of the whole table."""
+    with filled(programs, folder, 0, nodes=1) as cluster:
+        path, = cluster.sockets()
+        for setting in ("tombstone_retention", "1h"), ("leases_max", str(leases + 1000)):
+            subprocess.run([cluster.tenure, "--socket", path, "cluster", "set", *setting],
+                           check=True, stdout=subprocess.DEVNULL)
+        with Api(path, DEADLINE_S) as api:
+            lock_each(api, tombstones, release=True)
+            lock_each(api, leases, release=False)
+            table = api.status()
+        if (table["leases_own"], table["tombstones"]) != (leases, tombstones):
+            raise SystemExit("bench: the table is not full")
+        rss_mb = memory_mb(table["pid"])
+        waits_over_snapshots(path, [path], 2)  # the first may have begun before the table was full
+        return {"rss_mb": rss_mb, "peak_mb": memory_mb(table["pid"], "VmHWM")}
 
 
 def restart(programs, folder, leases, rounds):

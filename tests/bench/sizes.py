@@ -10,8 +10,9 @@ from harness import Cluster, check, wait_until
 from many_leases import ManyLeases, most_calls
 from node_process import cpu_s
 from peers import Redis
-from trial import REDIS, TENURE
+from trial import REDIS, TENURE, Trial
 
+BASE_MB, ENTRY_BYTES = 48, 1000  # the estimate of node/server/memory_check.c
 KEEPER_TTL_MS = 20000
 REST_S = 20  # for the snapshot that follows a load, and the return of the log's memory
 JOINING_S = 110  # for all members, with what is measured on the way
@@ -85,6 +86,15 @@ def restart_redis(trial, leases):
         trial.add(f"memory/{leases}", REDIS, {"rss_mb": memory_mb(redis.process.pid)})
 
 
+def play_own_owners(trial: Trial, each: int) -> None:
+    """The peak with so many leases and as many tombstones, beside the estimate of sizing.md."""
+    figures = large.own_owners(trial.programs, trial.folder, each, each)
+    trial.add(f"owners/{each}", TENURE, figures)
+    peak_mb, estimate_mb = figures["peak_mb"], BASE_MB + 2 * each * ENTRY_BYTES / 2**20
+    trial.bound(peak_mb <= estimate_mb <= 1.5 * peak_mb,
+                f"{estimate_mb:.0f} MiB cover the peak, by at most a half more ({peak_mb:.0f})")
+
+
 def case_large(trial):
     """10^6 leases: waits over snapshots, memory, and restart to ready."""
     leases = 20_000 if trial.is_short else 1_000_000
@@ -94,6 +104,8 @@ def case_large(trial):
         for ready_s in times_s:
             trial.add(f"restart/{leases}", state, {"ready_s": ready_s})
     restart_redis(trial, leases)
+    for each in (2000,) if trial.is_short else (100_000, leases):
+        play_own_owners(trial, each)
     rss_mb = trial.median(f"memory/{leases}", TENURE, "rss_mb")
     trial.bound(rss_mb <= 220, f"a node at rest needs at most 220 MB ({rss_mb:.0f})")
 

@@ -215,7 +215,7 @@ def check_own_anti_affinity(decoder):
 
 def check_older_values(decoder):
     """Values that Helm stored for chart 0.5.0 give pods that Kubernetes and tenured accept."""
-    for limit, request in ("512Mi", "512Mi"), ("1G", "1G"), (2e8, "200M"), ("1.5Gi", "1Gi"):
+    for limit, request in ("512Mi", "512Mi"), ("1G", "1G"), (2e8, "200M"), ("2.5Gi", "2Gi"):
         node = node_of(render(decoder, {"resources": {"limits": {"memory": limit}}}))
         assert node["resources"]["requests"]["memory"] == request, node["resources"]
     assert node_of(render(decoder, {"resources": None}))["resources"] == {}

@@ -134,15 +134,16 @@ groups:
         annotations:
           summary: "The table holds {{ $value | humanizePercentage }} of leases_max."
 
-      # Tombstones need memory too. Reaching tombstones_max is harmless: the oldest are dropped.
+      # Tombstones need memory too, and so do the former owners of one key. Reaching tombstones_max
+      # is harmless: the oldest of both are dropped.
       - alert: TenureTableOutgrowsMemory
         expr: >-
           max by (cluster) ((sum without (state) (tenure_leases) + tenure_tombstones)
-          / (tenure_table_capacity > 0)) > 0.8
+          / (tenure_table_capacity > 0) > 0.8 or tenure_owners / (tenure_table_capacity > 0) > 0.8)
         labels: {severity: critical}
         annotations:
           summary: >-
-            Leases and tombstones take {{ $value | humanizePercentage }} of what fits a node's
+            The lease table takes {{ $value | humanizePercentage }} of what fits a node's
             memory limit. Raise the limit, or lower tombstones_max.
 
       # The time left is 0 both after the expiry and on a node without a certificate.

@@ -19,7 +19,7 @@ ipv6: false # true if a pod's first address is IPv6
 # The memory is for a full table at the default leases_max and tombstones_max; lower them with it.
 # A lower memory limit also lowers the request. A CPU limit slows every call and each failover.
 resources:
-  requests: {cpu: 100m, memory: 1Gi}
+  requests: {cpu: 100m, memory: 2Gi}
 
 # The pod of the upgrade check gets these too, except labels that a required podAntiAffinity names.
 podLabels: {}

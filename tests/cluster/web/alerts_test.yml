@@ -401,11 +401,24 @@ tests:
         eval_time: 10m
         exp_samples: [{labels: '{}', value: 1}]
 
+  - name: TenureTableOutgrowsMemory fires (81 former owners of one key)
+    interval: 1m
+    input_series:
+      - {series: 'tenure_leases{instance="a",state="own"}', values: 0x20}
+      - {series: 'tenure_tombstones{instance="a"}', values: 1x20}
+      - {series: 'tenure_owners{instance="a"}', values: 81x20}
+      - {series: 'tenure_table_capacity{instance="a"}', values: 100x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TenureTableOutgrowsMemory",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{}', value: 1}]
+
   - name: TenureTableOutgrowsMemory is silent (80 of 100)
     interval: 1m
     input_series:
       - {series: 'tenure_leases{instance="a",state="own"}', values: 1x20}
       - {series: 'tenure_tombstones{instance="a"}', values: 79x20}
+      - {series: 'tenure_owners{instance="a"}', values: 80x20}
       - {series: 'tenure_table_capacity{instance="a"}', values: 100x20}
     promql_expr_test:
       - expr: count(ALERTS{alertname="TenureTableOutgrowsMemory",alertstate="firing"})
