@@ -68,6 +68,9 @@ struct disk_options {
     /* Logs one line for the operator. May be NULL. */
     void (*on_report)(void *ctx, const char *line);
     void *ctx;
+    /* Called in the thread pool with a snapshot that was read for a peer. Returns NULL if it is
+     * intact, or else what is wrong. May be NULL. */
+    const char *(*snapshot_damage)(struct slice bytes);
     /* The size in bytes of the reserve file, which is deleted to free space when the disk fills up;
      * 0 for no such file. */
     uint64_t reserve_len;

@@ -217,6 +217,14 @@ static void on_read_work(uv_work_t *work)
     if (read->status == STATUS_OK) {
         read->status = read_newest(&check, read->snapshot);
     }
+    const struct raft_buffer *data = read->snapshot->bufs;
+    if (read->status == STATUS_OK && read->disk->options.snapshot_damage != NULL) {
+        const char *why = read->disk->options.snapshot_damage(slice_from(data->base, data->len));
+        if (why != NULL) {
+            disk_say(&read->why, "%s", why);
+            read->status = STATUS_CORRUPT;
+        }
+    }
     (void)close(check.dir);
     check_deinit(&check);
 }

@@ -541,6 +541,7 @@ static enum status start_disk(struct replica *replica, bool *bootstrap, struct r
         options.on_failure = on_disk_failure;
         options.on_report = on_disk_report;
         options.ctx = replica;
+        options.snapshot_damage = snapshot_damage;
         options.reserve_len = replica->config.reserve_len;
         status = disk_start(replica->disk, replica->config.loop, &options, out_io, &detail);
         replica->disk_started = status == STATUS_OK;

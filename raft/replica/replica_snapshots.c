@@ -147,6 +147,9 @@ void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns
 bool replica_snapshots_verify_own(struct replica_snapshots *snapshots,
                                   const struct raft_install_snapshot *install)
 {
+    if (snapshots->replica->disk != NULL) {
+        return true; /* checked in the thread pool, since a large one would cost the leadership */
+    }
     const char *why = snapshot_damage(slice_from(install->data.base, install->data.len));
     if (why != NULL) {
         note_damage(snapshots, why);
