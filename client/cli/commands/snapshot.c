@@ -53,10 +53,18 @@ enum exit_code command_snapshot_save(struct cli *cli)
 static enum exit_code fetch(struct saving *saving)
 {
     struct tenure_cluster_call call = {0};
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    /* A large table takes long to encode, but a lost quorum should be reported as soon as ever. */
+    if (!saving->cli->options.has_deadline) {
+        if (tenure_count(saving->cli->client, NULL, &reply, &failure) == TENURE_ERROR_UNAVAILABLE) {
+            return report_refusal(saving, &failure);
+        }
+        tenure_reply_free(reply);
+        call.deadline_ms = DEADLINE_MS_MAX;
+    }
     uint64_t whole = 0;
     do {
-        struct tenure_reply *reply = NULL;
-        struct tenure_failure failure;
         call.offset = saving->len;
         if (tenure_snapshot(saving->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
             screen_progress_end(saving->len > 0);
