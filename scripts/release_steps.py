@@ -105,6 +105,8 @@ def all_steps(seed: int) -> list[Step]:
         Step("searches", 5, "tests/search/run release"),
         Step("models", 20, "scripts/setup --ci && tests/spin/run release"),
         Step("disk", 7, f"tests/disk/run random 20000 {seed}", (), ("sim", "raft_disk_random")),
+        Step("worst_table", 15, "tests/strict tests/cluster -k case_worst_table --rounds long -s",
+             (), ("release", "tenured", "tenure")),
         Step("pool/faults", 2,
              f"tests/strict tests/pool -k case_memory --rounds 10000 --seed {seed}",
              (root,), debug),

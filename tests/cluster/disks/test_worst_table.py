@@ -69,7 +69,7 @@ class Steps:
     """Notes each step's duration, the longest wait for a node's status, and its peak memory."""
 
     def __init__(self, cluster):
-        self.cluster, self.lines = cluster, []
+        self.cluster = cluster
 
     @contextlib.contextmanager
     def __call__(self, name):
@@ -91,9 +91,8 @@ class Steps:
             done.set()
             poller.join()
         peak_kib = max((memory_kib(node, "VmHWM") for node in self.cluster.up()), default=0)
-        self.lines.append(f"{name}: {time.monotonic() - began_s:.0f} s, longest pause "
-                          f"{max(waits_s):.1f} s, peak {peak_kib // 1024} MiB")
-        print(self.lines[-1], flush=True)
+        print(f"{name}: {time.monotonic() - began_s:.0f} s, longest pause {max(waits_s):.1f} s, "
+              f"peak {peak_kib // 1024} MiB", flush=True)
 
 
 def command(cluster, node, *arguments):
@@ -181,7 +180,7 @@ def case_worst_table(rounds):
             start(cluster, first)
             expect_table(first, 0, rounds)
         peak_mib = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss // 1024
-        return f"a snapshot of {os.path.getsize(saved) >> 20} MiB; no process took over {peak_mib} MiB"
+        return f"snapshot: {os.path.getsize(saved) >> 20} MiB; largest process: {peak_mib} MiB"
 
 
 @pytest.mark.quick
