@@ -14,10 +14,10 @@ V1 = "memory.limit_in_bytes"
 LAYOUTS = {
     "v2_container": ("0::/", "memory.max", {}),
     "v2_nested": ("0::/a/b/c", "a/memory.max",
-                  {"a/b/memory.max": 900 * MIB, "a/b/c/memory.max": "max", "c/memory.max": MIB}),
+                  {"a/b/memory.max": 4000 * MIB, "a/b/c/memory.max": "max", "c/memory.max": MIB}),
     "v1_container": ("4:memory:/docker/id\n0::/", f"memory/{V1}", {}),
     "v1_nested": ("5:cpu:/\n4:memory:/docker/id/a/b\n0::/", f"memory/a/{V1}",
-                  {f"memory/{V1}": 900 * MIB, f"memory/a/b/{V1}": 2 ** 63 - 4096}),
+                  {f"memory/{V1}": 4000 * MIB, f"memory/a/b/{V1}": 2 ** 63 - 4096}),
 }
 
 
