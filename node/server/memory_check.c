@@ -12,10 +12,11 @@
 #include "node/cluster/base/context.h"
 #include "node/os/cgroup.h"
 
-#define BASE_BYTES  (48 * MIB) /* the program, its log and its connections */
-#define ENTRY_BYTES 1000u      /* a lease or a tombstone, with its owner */
-#define PERIOD_NS   (2 * NS_PER_S)
-#define REMEDY_LEN  96u
+#define BASE_BYTES      (64 * MIB) /* the program, its log and its connections */
+#define LEASE_BYTES     700u       /* with its owner */
+#define TOMBSTONE_BYTES 1200u      /* with its owner, and the owner's record of the loss */
+#define PERIOD_NS       (2 * NS_PER_S)
+#define REMEDY_LEN      96u
 
 struct memory_check {
     struct context *context;
@@ -38,18 +39,19 @@ void memory_check_destroy(struct memory_check *check)
     free(check);
 }
 
-/* Returns how many entries fit `limit` bytes. A limit below BASE_BYTES leaves the table a tenth. */
+/* Returns how many leases and tombstones fit `limit` bytes, in any mix. A limit below BASE_BYTES
+ * leaves the table a tenth. */
 static uint64_t capacity_of(uint64_t limit)
 {
-    return (limit > BASE_BYTES ? limit - BASE_BYTES : limit / 10) / ENTRY_BYTES;
+    return (limit > BASE_BYTES ? limit - BASE_BYTES : limit / 10) / TOMBSTONE_BYTES;
 }
 
 /* Writes a warning only if a full table needs more than `limit` bytes. */
 static void describe_excess(const struct fsm *fsm, uint64_t limit,
                             char out_warning[LOG_VALUE_LEN_MAX])
 {
-    uint64_t entries = fsm_settings(fsm)->leases_max + fsm_settings(fsm)->tombstones_max;
-    uint64_t needed = BASE_BYTES + entries * ENTRY_BYTES;
+    uint64_t needed = BASE_BYTES + fsm_settings(fsm)->leases_max * LEASE_BYTES +
+                      fsm_settings(fsm)->tombstones_max * TOMBSTONE_BYTES;
     if (needed <= limit) {
         return;
     }

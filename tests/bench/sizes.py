@@ -12,7 +12,7 @@ from node_process import cpu_s
 from peers import Redis
 from trial import REDIS, TENURE, Trial
 
-BASE_MB, ENTRY_BYTES = 48, 1000  # the estimate of node/server/memory_check.c
+BASE_MB, LEASE_BYTES, TOMBSTONE_BYTES = 64, 700, 1200  # as in node/server/memory_check.c
 KEEPER_TTL_MS = 20000
 REST_S = 20  # for the snapshot that follows a load, and the return of the log's memory
 JOINING_S = 110  # for all members, with what is measured on the way
@@ -90,7 +90,8 @@ def play_own_owners(trial: Trial, each: int) -> None:
     """The peak with so many leases and as many tombstones, beside the estimate of sizing.md."""
     figures = large.own_owners(trial.programs, trial.folder, each, each)
     trial.add(f"owners/{each}", TENURE, figures)
-    peak_mb, estimate_mb = figures["peak_mb"], BASE_MB + 2 * each * ENTRY_BYTES / 2**20
+    peak_mb = figures["peak_mb"]
+    estimate_mb = BASE_MB + each * (LEASE_BYTES + TOMBSTONE_BYTES) / 2**20
     trial.bound(peak_mb <= estimate_mb <= 1.5 * peak_mb,
                 f"{estimate_mb:.0f} MiB cover the peak, by at most a half more ({peak_mb:.0f})")
 
