@@ -30,9 +30,9 @@
  * sidecar's callers would get that node's stored results. */
 #define LOG_GAP_TOKENS (UINT64_C(1) << 33)
 
-/* The gap shrinks to this part of a floor's lead over the wall clock, but not below
+/* A floor that leads the wall clock by at most LOG_GAP_LEAD_SHORT, about a minute, gets the gap
  * LOG_GAP_TOKENS_MIN, which the clock passes in 64 ms. */
-#define LOG_GAP_LEAD_PARTS 1024u
+#define LOG_GAP_LEAD_SHORT (UINT64_C(1) << 26)
 #define LOG_GAP_TOKENS_MIN (UINT64_C(1) << 16)
 
 /* A double holds every token below this. The gap uses at most one part in LOG_GAP_ROOM_PARTS of the
@@ -55,9 +55,9 @@ static inline uint64_t log_gap_first_index(uint64_t last_index, uint64_t token_f
  * `floor`, for a state whose counter is at `last_token`.
  *
  * Tokens go backwards at the next loss if the clock has not passed them by then. So the gap never
- * takes the counter past the clock, and is small for a floor that is just ahead of it. That is no
- * less safe than starting at the clock. But if the state itself is ahead of the clock, only the gap
- * separates the new tokens from the lost ones, so it does not shrink. */
+ * takes the counter past the clock, and is small for a floor that is just ahead of it. But if the
+ * state is ahead of the clock, or the floor far ahead, the lost tokens may be too. Then only the
+ * gap separates the new tokens from those, so it does not shrink. */
 static inline uint64_t log_gap_token_floor(uint64_t floor, uint64_t clock_floor,
                                            uint64_t last_token)
 {
@@ -66,8 +66,8 @@ static inline uint64_t log_gap_token_floor(uint64_t floor, uint64_t clock_floor,
     if (floor <= clock_floor) {
         return min_u64(floor + gap, clock_floor);
     }
-    if (last_token <= clock_floor) {
-        gap = min_u64(gap, max_u64(LOG_GAP_TOKENS_MIN, (floor - clock_floor) / LOG_GAP_LEAD_PARTS));
+    if (last_token <= clock_floor && floor - clock_floor <= LOG_GAP_LEAD_SHORT) {
+        gap = min_u64(gap, LOG_GAP_TOKENS_MIN);
     }
     return floor + gap;
 }

@@ -275,7 +275,7 @@ UNIT_WITH(test_offline__a_floor_by_hand_gets_a_margin, set_up, tear_down)
     assert_in_range(token, clock, token_floor_now() + 1);
     uint64_t ahead = token_floor_now() + MARGIN / 2;
     token = token_after(place, false, ahead);
-    assert_in_range(token, ahead + MARGIN / 4096, ahead + MARGIN / 2048 + 1);
+    assert_true(token > ahead + MARGIN);
     /* Now the state is ahead of the clock, and only the margin is above its lost tokens. */
     assert_true(token_after(place, false, token + 1) > token + MARGIN);
     /* A floor that has been passed is refused. Two restores could otherwise give the same token. */
