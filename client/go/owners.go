@@ -8,14 +8,17 @@ import (
 	"sync"
 )
 
+// Calls that need a new owner give theirs back too, so the pool needs a limit.
+const idleOwnersMax = 1 << 16
+
 // An ownerPool lends an owner to one lease at a time. So the holders of one client exclude each
 // other. An owner that is not given back is never used again, and costs the client nothing.
 type ownerPool struct {
 	prefix string // ends with random digits of this client
 
 	mu    sync.Mutex
-	count uint64   // how many it has made
-	idle  []uint64 // at most as many as were once in use together
+	count uint64 // how many it has made
+	idle  []uint64
 }
 
 // borrow returns the number of an owner that has no lease, no ticket and no request under way.
@@ -36,7 +39,9 @@ func (p *ownerPool) borrow(mustBeNew bool) uint64 {
 func (p *ownerPool) giveBack(number uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.idle = append(p.idle, number)
+	if len(p.idle) < idleOwnersMax {
+		p.idle = append(p.idle, number)
+	}
 }
 
 func (p *ownerPool) name(number uint64) string { return p.prefix + strconv.FormatUint(number, 10) }
