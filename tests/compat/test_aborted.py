@@ -1,6 +1,5 @@
 """Today's node starts on a directory at which the previous release aborts."""
 import contextlib
-import signal
 
 import pytest
 
@@ -29,7 +28,7 @@ def case_aborted_by_a_large_owner() -> None:
                 api.call("renew_all", ttl_ms=TTL_MS, deadline_ms=60_000, **LARGE)
         for _ in range(2):
             code, node.process = node.process.wait(120), None
-            check(code == -signal.SIGABRT, f"the previous release exits with {code}")
+            check(code < 0 and "CHECK failed" in node.tail(1), f"exit {code}: {node.tail(1)}")
             node.start()
         node.end()
 

@@ -99,7 +99,7 @@ static enum exit_code report_refusal(const struct saving *saving,
     enum exit_code code = report_failure(saving->cli, failure);
     if (strcmp(failure->status, "NO_LEADER") == 0 || strcmp(failure->status, "NO_QUORUM") == 0) {
         fputs("A new snapshot needs a quorum. Without one, copy the newest raft/snapshot-* file "
-              "of the data directory, if it has one: see backup.md, \"Without a quorum\".\n",
+              "of the data directory, which may be old: see backup.md, \"Without a quorum\".\n",
               stderr);
     }
     return code;
