@@ -201,6 +201,7 @@ static void on_request(void *ctx, struct http_request *request)
     call->api = api;
     call->http = request;
     call->login.on_done = on_login;
+    call->order.expects_continue = http_header(request, "Expect") != NULL;
     json_read_order_init(call);
     buf_init(&call->message, MESSAGE_LEN_MAX);
     caller_init(&call->caller, CALLER_HTTP_TOKEN, http_client_fd(request));

@@ -49,6 +49,7 @@ struct json_order {
     bool awaited_hang_up; /* an earlier hang-up has had time to arrive, once the timer has run */
     bool reached_leader;  /* the leader has answered `query` while the client still waited */
     bool was_overtaken;
+    bool expects_continue; /* the request has the header Expect */
 };
 
 /* The part of a call that json_read_order.c uses. */

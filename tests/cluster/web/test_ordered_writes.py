@@ -3,6 +3,7 @@ one is never refused."""
 import collections
 import contextlib
 import ctypes
+import json
 import os
 import random
 import shutil
@@ -88,17 +89,24 @@ def enter_own_network() -> None:
 
 
 @contextlib.contextmanager
+def dropped(port: int) -> Iterator[None]:
+    """Drops what is sent to the port within the block, except a connection's first packet."""
+    rule = ["INPUT", "-p", "tcp", "--dport", str(port), "!", "--syn", "-j", "DROP"]
+    subprocess.run(["iptables", "-A", *rule], check=True)
+    yield
+    subprocess.run(["iptables", "-D", *rule], check=True)
+
+
+@contextlib.contextmanager
 def delayed(way: str, cluster: Cluster, node: Node) -> Iterator[None]:
     """Holds up what is sent to the node's HTTP port within the block."""
-    rule = ["INPUT", "-p", "tcp", "--dport", str(port_of(node)), "-j", "DROP"]
     if way == "peer_link":
         set_cut(cluster, node, True)
         yield
         set_cut(cluster, node, False)
     elif way == "client_link":
-        subprocess.run(["iptables", "-A", *rule], check=True)
-        yield
-        subprocess.run(["iptables", "-D", *rule], check=True)
+        with dropped(port_of(node)):
+            yield
     else:
         node.pause()
         yield
@@ -145,6 +153,37 @@ def case_late_writes(way: str) -> str:
               f"the writes failed for another reason: {ends}")
         cluster.digests()
     return f"none of {len(owners)} late writes did harm: {dict(ends)}"
+
+
+@pytest.mark.parametrize("disguise", ["resent_reply", "late_handshake", "continue"])
+def case_late_write_looks_recent(disguise: str) -> None:
+    """The kernel says that the node has just sent data, or that the connection is new. Yet the
+    release was given up before its owner acquired the key again."""
+    enter_own_network()
+    lease = {"key": "k", "owner": "a"}
+    with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        node, token_file = cluster.nodes[0], cluster.token_file()
+        port, local = port_of(node), stack.enter_context(node.api())
+        late = connect(stack, node, token_file, tls=False)
+        local.claim(ttl_ms=TTL_MS, **lease)
+        if disguise == "resent_reply":
+            node.pause()
+            late.send_post("count")
+        elif disguise == "late_handshake":
+            late.close()  # the next request connects again
+        with dropped(port):
+            if disguise == "resent_reply":
+                node.resume()
+                late.receive()
+            late.send("POST", "release", json.dumps({**lease, **PATIENT}).encode(),
+                      {"Expect": "100-continue" if disguise == "continue" else None})
+            time.sleep(GIVE_UP_S)
+            half_close(late)
+            token = local.claim(ttl_ms=TTL_MS, **lease)["token"]
+        end = end_of(late)
+        held = local.owner_of("k")
+        check(held and held["token"] == token, f"the late release ended the lease: {end}")
+        check(end in ("OVERTAKEN", "dropped"), f"it failed for another reason: {end}")
 
 
 def case_late_withdrawal() -> None:
