@@ -32,7 +32,7 @@ from tenure import (
     UnknownError,
     aio,
 )
-from tenure._internal.protocol.protocol import Request
+from tenure._internal.protocol.protocol import Request, pack_request
 from tenure._internal.protocol.reader import BrokenReply, Reader
 from tenure._internal.rpc import threads
 from tenure._internal.rpc.call import Call
@@ -136,6 +136,24 @@ def test_messages_of_many_records_go_both_ways(url, space):
     with Client(url, namespace=space, deadline_ms=60_000) as client:
         assert client.claim_many(keys, ttl_ms=LONG_MS).ok
         assert [lease.key for lease in client.leases()] == keys
+
+
+def test_a_read_does_not_date_a_channel(url, space, monkeypatch):
+    """A read's clock is not committed. The next leader may be behind it, and a channel that is
+    closed before its date opens again once the cluster forgets the close."""
+    dates = []
+
+    def pack(number, method, parameters):
+        if method == "claim":
+            dates.append(parameters["channel_ms"])
+        return pack_request(number, method, parameters)
+
+    monkeypatch.setattr("tenure._internal.rpc.remote.pack_request", pack)
+    with Client(url, namespace=space) as client:
+        committed_ms = client.claim("a", ttl_ms=LONG_MS).position.clock_ms
+        wait_for(lambda: client.owner("a").position.clock_ms > committed_ms, "a later clock")
+        assert client.claim("b", ttl_ms=LONG_MS, wait_ms=1000)  # a wait draws a new channel
+    assert dates[-1] == committed_ms
 
 
 def test_a_token_file_may_be_saved_by_any_editor(url, token):

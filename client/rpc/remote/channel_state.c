@@ -1,4 +1,4 @@
-/* A channel is drawn as late as possible, so that it is dated by the latest reply. */
+/* A channel is drawn as late as possible, so that it is dated by the latest committed clock. */
 #include "client/rpc/remote/channel_state.h"
 
 #include <sys/random.h>

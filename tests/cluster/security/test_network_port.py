@@ -3,7 +3,9 @@ import contextlib
 import resource
 import shutil
 import socket
+import ssl
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -121,6 +123,42 @@ def check_spare(cluster, token_file):
             check(code == 0 if works else "mismatch" in out, f"own certificate at {host}: {out}")
     check(tenure(cluster, cluster.url([voter], token_file), "count")[0] == 0,
           "a voter with a certificate of its own no longer has the cluster's")
+
+
+def relay(listener, api):
+    """Passes one connection's requests on. Returns each method's last parameters and result."""
+    seen, requests = {}, msgpack.Unpacker()
+    with listener.accept()[0] as connection:
+        while data := connection.recv(65536):
+            requests.feed(data)
+            for request in requests:
+                api.socket.sendall(msgpack.packb(request))
+                reply = api.message()
+                seen[request[2]] = request[3], reply[3]
+                connection.sendall(msgpack.packb(reply))
+    return seen
+
+
+def case_channel_date():
+    """A read's clock is not committed, so it dates no channel. The next leader may be behind it,
+    and a channel that is closed before its date opens again once the cluster forgets the close."""
+    with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
+        token_file = cluster.token_file()
+        certificate, options = own_certificate(cluster.folder, "IP:127.0.0.1")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(certificate, options[-1])
+        listener = stack.enter_context(
+            context.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True))
+        listener.settimeout(30)
+        api = stack.enter_context(cluster.nodes[0].remote(token_file, login=False))
+        relayed = stack.enter_context(ThreadPoolExecutor()).submit(relay, listener, api)
+        with Client(cluster, f"tenure://127.0.0.1:{listener.getsockname()[1]}"
+                             f"?token_file={token_file}&ca_file={certificate}") as client:
+            first_ms = int(client.ask("owner", "k", 0, PATIENT_MS))
+            wait_until(lambda: int(client.ask("owner", "k", 0, PATIENT_MS)) > first_ms, "time")
+            client.expect("GRANTED", "claim", "k", TTL_MS, PATIENT_MS)
+        date_ms = relayed.result()["claim"][0]["channel_ms"]
+        check(0 < date_ms <= first_ms, f"the channel has the date {date_ms}, after {first_ms}")
 
 
 @pytest.mark.quick

@@ -5,6 +5,7 @@
  *     acquire KEY TTL_MS DEADLINE_MS WAIT_MS     the same; further input cancels it
  *     keep KEY TTL_MS DEADLINE_MS       the same, for a claim through the keeper
  *     cancel-keep KEY TTL_MS DEADLINE_MS    the same, cancelled at once
+ *     owner KEY                         the cluster clock of this read
  *     holds KEY                         1 or 0, and the number of losses that the keeper reported
  *     node                              the id of its node
  *     crowd COUNT                       the failures among COUNT takes in each of four threads and
@@ -207,6 +208,7 @@ static void run_call(struct program *program, const char *verb, const struct ten
         : strcmp(verb, "acquire") == 0 ? tenure_acquire(client, &ask, &reply, &failure)
         : strcmp(verb, "renew") == 0   ? tenure_renew(client, call, &reply, &failure)
         : strcmp(verb, "release") == 0 ? tenure_release(client, call, &reply, &failure)
+        : strcmp(verb, "owner") == 0   ? tenure_owner(client, call, &reply, &failure)
         : strcmp(verb, "keep") == 0 ? tenure_keeper_claim(program->keeper, call, &reply, &failure)
                                     : tenure_status(client, NULL, &reply, &failure);
     if (error != TENURE_ERROR_NONE) {
@@ -216,6 +218,8 @@ static void run_call(struct program *program, const char *verb, const struct ten
     if (reply->outcome_count == 1) {
         (void)printf("%s %" PRIu64 "\n", tenure_outcome_name(reply->outcomes[0].kind),
                      reply->outcomes[0].token);
+    } else if (strcmp(verb, "owner") == 0) {
+        (void)printf("%" PRIu64 "\n", reply->clock_ms);
     }
     for (size_t i = 0; i < reply->field_count; i++) {
         if (strcmp(reply->fields[i].name, "node_id") == 0) {
