@@ -11,6 +11,7 @@ TTLS_MS = (120, 120, 180, 300)
 
 KINDS = {
     "lock": lambda client, key, **rest: client.lock(key, **rest),
+    "plain lock": lambda client, key, **rest: client.lock(key, fair=False, **rest),
     "fair lock": lambda client, key, **rest: client.lock(key, fair=True, **rest),
     "read lock": lambda client, key, **rest: client.lock(key, shared=True, **rest),
     "lock of both keys": lambda client, key, **rest: client.lock(KEYS, **rest),

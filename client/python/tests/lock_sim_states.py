@@ -3,7 +3,7 @@
 # Whenever the loop is idle, and in `on_lost`, each name on the left needs all those on the right.
 NEEDS = {
     "_is_inherited": ("has_no_token",),
-    "_may_have_ticket": ("has_no_token", "is_fair"),
+    "_may_have_ticket": ("has_no_token", "_is_fair"),
     "_is_refused": ("has_no_token", "is_ending"),
     "is_loss_noticed": ("has_token", "_is_loss_reported"),
     "_is_loss_reported": ("has_token",),
@@ -28,7 +28,7 @@ def check_flags(row):
     facts = {
         "has_token": row.token, "has_no_token": not row.token,
         "is_block": row.caller.is_block, "is_no_block": not row.caller.is_block,
-        "is_fair": row.spec.is_fair, "admits_several": row.spec.admits_several(),
+        "admits_several": row.spec.admits_several(),
         "is_not_ending": not row.is_ending, "stands_in": row in row.stand_ins.places,
         "is_release_handed_over": row.release_end_ns,
     }

@@ -85,7 +85,7 @@ def test_a_short_lock_makes_two_calls_and_leaves_no_thread(fake):
         for _ in range(2):
             lock()
             assert "tenure-lock" not in {one.name for one in set(threading.enumerate()) - before}
-    assert fake.methods() == ["claim", "release"] * 2
+    assert fake.methods() == ["acquire", "release"] * 2
 
 
 def test_an_answer_that_comes_within_a_turn_of_the_loop_is_taken_in_the_next(fake):

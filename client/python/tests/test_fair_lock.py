@@ -34,10 +34,27 @@ def is_clean(client):
     return client.count().count == 0 and client.queues() == []
 
 
+def test_by_default_a_wait_respects_the_queue_and_a_try_does_not(client):
+    def lock(**options):
+        return client.lock("box", ttl_ms=LONG_MS, **options)
+
+    with lock():  # Afterwards the key is free, and the ticket of a slow waiter stands before it.
+        assert not client.acquire("box", ttl_ms=LONG_MS, wait_ms=1, stay=True, owner="slow")
+    default = lock()
+    assert not default.acquire(timeout=0.01)
+    default.acquire(blocking=False).release()
+    default.acquire(timeout=0).release()
+    lock(wait_ms=0).acquire().release()
+    assert not lock(wait_ms=0).acquire(timeout=0.01)
+    assert not lock(fair=True).acquire(blocking=False)
+    lock(fair=False).acquire(timeout=0.01).release()
+    assert [one.owner for one in client.describe("box").waiters] == ["slow"]
+
+
 @each_kind
 def test_it_excludes_a_plain_lock_and_leaves_nothing(client, make):
     lock = make(client, "box", ttl_ms=LONG_MS, meta=b"job")
-    plain = client.lock("box", ttl_ms=LONG_MS)
+    plain = client.lock("box", ttl_ms=LONG_MS, fair=False)
     with lock as lease:
         assert (lease.key, lease.holds(), lock.locked()) == ("box", True, True)
         assert [(one.token, one.meta) for one in client.leases()] == [(lease.token, b"job")]

@@ -106,5 +106,6 @@ def test_a_pickle_of_a_released_version_works(fake, environment, version, kind, 
     said = subprocess.check_output([sys.executable, "-c", USE, kind, data], text=True, timeout=60,
                                    cwd=Path(fake.path).parent, env=environment)
     assert said == "True\n"
+    verb = "claim" if "lock" in kind else "acquire"  # A pickled lock has its ``fair=False``.
     assert [(method, names["ns"]) for _, method, names in fake.requests] == [
-        ("claim", "old"), ("release", "old")]
+        (verb, "old"), ("release", "old")]

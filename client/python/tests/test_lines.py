@@ -18,9 +18,9 @@ CROWD = list(range(40))
 FEW = 20
 
 ASKS = {
-    "fair lock": lambda client, **how: client.lock("box", fair=True, **how).acquire(),
+    "fair lock": lambda client, **how: client.lock("box", **how).acquire(),
     "semaphore": lambda client, **how: client.semaphore("box", limit=1, **how).acquire(),
-    "lock": lambda client, **how: client.lock("box", **how).acquire(),
+    "lock": lambda client, **how: client.lock("box", fair=False, **how).acquire(),
 }
 
 

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.pure
 TTL_MS = 3000
 KINDS = {
     "lock": lambda client, **rest: client.lock("box", **rest),
+    "plain lock": lambda client, **rest: client.lock("box", fair=False, **rest),
     "semaphore": lambda client, **rest: client.semaphore("box", limit=1, **rest),
     "campaign": lambda client, **rest: client.election("box").campaign(**rest),
 }

@@ -154,7 +154,7 @@ def test_a_loss_is_logged_and_called_back_once(cause, caplog):
     assert sum("lost the lock on 'lost'" in line for line in caplog.messages) == 1
 
 
-@pytest.mark.parametrize("options", [{}, {"fair": True}, {"shared": True}])
+@pytest.mark.parametrize("options", [{}, {"fair": False}, {"fair": True}, {"shared": True}])
 async def test_an_async_lease_has_the_outcome_of_its_grant(world, options):
     async with world.client().lock("box", ttl_ms=300, **options) as lease:
         await world.at(1000)

@@ -96,7 +96,7 @@ async def test_it_raises_after_wait_ms_and_names_the_holder(world, wait_ms):
 
 async def test_it_waits_longer_than_one_claim_may(world):
     held = await world.client("you").claim("box", ttl_ms=119_999)
-    async with world.client().lock("box", ttl_ms=1000) as lease:
+    async with world.client().lock("box", ttl_ms=1000, fair=False) as lease:
         assert lease.token > held.token and lease.holds() and world.ms == 120_000
         assert world.node.times("claim") == [0, 0, 0, 50_000, 100_000]
 
@@ -130,16 +130,16 @@ async def test_a_node_that_is_gone_costs_the_lock_only_after_its_ttl(world):
 
 
 async def test_a_grant_that_comes_after_its_ttl_is_asked_for_again(world):
-    world.node.fail_next("claim", 1000)
+    world.node.fail_next("acquire", 1000)
     async with world.client().lock("box", ttl_ms=1000) as lease:
-        assert lease.holds() and world.node.times("claim") == [0, 1050]
+        assert lease.holds() and world.node.times("acquire") == [0, 1050]
 
 
 async def test_a_ttl_shorter_than_the_round_trip_is_an_error(world):
     world.node.fault = lambda _: 20
     with pytest.raises(UnavailableError, match="raise ttl_ms"):
         await world.client(deadline_ms=200).lock("box", ttl_ms=10).acquire()
-    assert world.node.times("claim") == [0, 70, 140]
+    assert world.node.times("acquire") == [0, 70, 140]
 
 
 @pytest.mark.parametrize("make", HOLDING.values(), ids=HOLDING)
@@ -211,7 +211,7 @@ async def test_a_release_outlasts_an_outage_unless_the_client_is_closed(world, i
     assert (await world.client().owner("box") is not None) == is_closed
 
 
-@pytest.mark.parametrize("kind", [{}, {"fair": True}, {"shared": True}])
+@pytest.mark.parametrize("kind", [{}, {"fair": False}, {"shared": True}])
 async def test_a_late_release_spares_the_lock_that_took_over_its_owner(world, kind):
     client = world.client()
     lock = client.lock("box", ttl_ms=3_600_000, **kind)

@@ -24,7 +24,8 @@ QUEUEING = {
 WAITING = {
     **QUEUEING,
     "claim": lambda client, **wait: client.claim("box", ttl_ms=TTL_MS, **wait),
-    "lock": lambda client, **wait: client.lock("box", ttl_ms=TTL_MS, **wait).acquire(),
+    "lock": lambda client, **wait: client.lock(
+        "box", ttl_ms=TTL_MS, fair=False, **wait).acquire(),
 }
 each_kind = pytest.mark.parametrize("wait", WAITING.values(), ids=WAITING)
 each_ending = pytest.mark.parametrize("ending", ["stop", "crash"])

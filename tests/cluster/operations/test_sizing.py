@@ -77,12 +77,12 @@ def services(load):
 
 
 def workers(load):
-    """Turns at a semaphore and at three plain locks, and 25 plain waiters behind a held key."""
+    """Turns at a semaphore and at three locks, and 25 plain waiters behind a held key."""
     load.repeat(lambda client, ttl_ms: client.semaphore("calls", limit=2, ttl_ms=ttl_ms),
                 callers=7, hold_s=0.25, pause_s=0.01, writes=4)
     for number in range(3):
         load.repeat(lock(f"account-{number}"), callers=4, hold_s=0.3, pause_s=0.1, writes=4)
-    load.stand(lock("migration"), ttl_s=20, plain_waiters=25)
+    load.stand(lock("migration", fair=False), ttl_s=20, plain_waiters=25)
 
 
 def counters(cluster, load):

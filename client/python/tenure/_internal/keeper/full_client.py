@@ -28,7 +28,7 @@ class FullClient(BaseClient):
         *,
         ttl_ms: Duration,
         wait_ms: Duration | None = None,
-        fair: bool = False,
+        fair: bool | None = None,
         shared: bool = False,
         permits: Iterable[Permit] | None = None,
         meta: bytes | None = None,
@@ -42,8 +42,11 @@ class FullClient(BaseClient):
         LockLostError if the lease was lost meanwhile, unless the block has raised.
         ``on_lost`` is called once with the lease, in the background, when it no longer holds.
 
-        ``fair`` serves the waiters of all nodes in order of arrival. ``shared`` makes a read lock,
-        which admits other readers. A list of up to 8 keys is locked all at once or not at all.
+        Waiters are served in order of arrival, whichever node they ask, and a single try gets any
+        free key. With ``fair=True`` a try respects the queue too; with False nobody does.
+
+        ``shared`` makes a read lock, which admits other readers.
+        A list of up to 8 keys is locked all at once or not at all.
         ``permits`` are nested quotas that are held with the lock: name the narrowest first.
         Those three kinds are always fair.
         """
