@@ -4,8 +4,11 @@
  * The lease may be released only when no process acts under it any more. So this process adopts the
  * command's orphans, and continues until the command's group is empty. Processes left in the group
  * after the command has exited get some time to finish, as the last stage of a pipeline needs, and
- * are then killed, with a line on standard error. An adopted process that has left the group gets
- * such a line too, and runs on. */
+ * are then killed, with a line on standard error.
+ *
+ * If a signal or the loss of the lease stops the command, the same goes for its strays (strays.h).
+ * If it ends by itself, it has left them on purpose: they run on, as a process with its own session
+ * always does, and get such a line too. */
 #include "client/cli/hold/run_child.h"
 
 #include <poll.h>
@@ -13,6 +16,7 @@
 #include <unistd.h>
 
 #include "client/cli/child.h"
+#include "client/cli/hold/strays.h"
 #include "client/cli/hold/watchdog.h"
 #include "client/cli/interrupt.h"
 
@@ -42,14 +46,19 @@ struct child_run {
      * exited. */
     uint64_t rest_ns;
     bool is_rest_killed; /* true once this process has killed such a process */
+    /* The signal for the strays once the command has ended; 0 while they may run on. */
+    int stop_signal;
+    struct strays strays;
 };
 
 static void signal_group(void *ctx, int number);
-static bool launch(struct child_run *run);
+static bool launch(struct child_run *run, bool had_children);
+static bool job_runs(struct child_run *run);
 static void poll_child(struct child_run *run);
-static void kill_group(struct child_run *run);
+static void kill_job(struct child_run *run);
 static void pass_signal(struct child_run *run, int number);
 static void collect(struct child_run *run);
+static void note_watchdog_death(struct child_run *run);
 static int look_interval_ms(const struct child_run *run);
 static void look_at_lease(struct child_run *run);
 static bool has_children(void);
@@ -64,14 +73,15 @@ uint64_t ahead_ns_of(uint64_t ttl_ms)
 enum exit_code run_child(const struct run_plan *plan, int *out_code)
 {
     struct child_run run = {.plan = plan, .watchdog = {.control_fd = -1}};
+    bool had_children = has_children();
     /* Earlier children, and all that init adopts, cannot be told from the command's orphans. */
-    bool has_strangers = getpid() == 1 || has_children();
+    bool has_strangers = getpid() == 1 || had_children;
     if (!child_open(&run.child, plan->argv, signal_group, &run.watchdog) ||
-        !child_fork(&run.child, NULL) || !launch(&run)) {
+        !child_fork(&run.child, NULL) || !launch(&run, had_children)) {
         complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
         run.no_watchdog = true;
     }
-    while (child_group_runs(&run.child)) {
+    while (job_runs(&run)) {
         poll_child(&run);
     }
     run.lost = watchdog_end(&run.watchdog) || run.lost;
@@ -103,11 +113,13 @@ static void signal_group(void *ctx, int number)
 
 /* Starts the watchdog, which kills the command when its lease ends, and then lets the forked child
  * execute the command. Returns false if a process or a descriptor could not be created. */
-static bool launch(struct child_run *run)
+static bool launch(struct child_run *run, bool had_children)
 {
     const struct run_plan *plan = run->plan;
+    strays_init(&run->strays, run->child.pid, had_children);
     run->until_ns = plan->until_ns(plan->ctx);
     const struct watchdog_plan guarded = {.group = run->child.pid,
+                                          .strays = &run->strays,
                                           .until_ns = run->until_ns,
                                           .ahead_ns = ahead_ns_of(plan->ttl_ms),
                                           .argv = plan->argv,
@@ -115,6 +127,7 @@ static bool launch(struct child_run *run)
                                           .lease = plan->lease};
     run->lost = run->until_ns == 0;
     if (run->lost || !watchdog_start(&run->watchdog, &guarded)) {
+        strays_forget_group(&run->strays);
         child_close_gate(&run->child);
         return run->lost;
     }
@@ -141,6 +154,11 @@ static bool launch(struct child_run *run)
 
 /* --- while it runs ---------------------------------------------------------------------------- */
 
+static bool job_runs(struct child_run *run)
+{
+    return child_group_runs(&run->child) || (run->stop_signal != 0 && strays_find(&run->strays));
+}
+
 static void poll_child(struct child_run *run)
 {
     struct pollfd files[] = {{.fd = run->child.signal_fd, .events = POLLIN},
@@ -154,15 +172,23 @@ static void poll_child(struct child_run *run)
         pass_signal(run, received.number);
     }
     collect(run);
+    if (watchdog_has_acted(&run->watchdog) && run->stop_signal == 0) {
+        run->stop_signal = SIGTERM;
+    }
     look_at_lease(run);
     if (run->child.ended && tenure_now_ns() >= run->rest_ns) {
-        kill_group(run);
+        kill_job(run);
+    } else if (run->child.ended && run->stop_signal != 0) {
+        strays_ask_orphans(&run->strays, run->stop_signal);
     }
 }
 
-static void kill_group(struct child_run *run)
+static void kill_job(struct child_run *run)
 {
-    run->is_rest_killed |= run->child.ended && child_group_runs(&run->child);
+    run->is_rest_killed |= run->child.ended && job_runs(run);
+    if (run->stop_signal != 0) {
+        strays_kill(&run->strays);
+    }
     watchdog_signal(&run->watchdog, SIGKILL);
 }
 
@@ -178,8 +204,9 @@ static void pass_signal(struct child_run *run, int number)
     }
     run->interrupted = run->interrupted || number == SIGINT;
     if (number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT) {
-        watchdog_signal(&run->watchdog, number);
-        watchdog_signal(&run->watchdog, SIGCONT); /* a stopped process would not handle it */
+        run->stop_signal = number;
+        (void)strays_find(&run->strays);
+        watchdog_stop_job(&run->watchdog, number);
     } else if (number == SIGTSTP || number == SIGWINCH) {
         watchdog_signal(&run->watchdog, number);
     } else {
@@ -187,9 +214,7 @@ static void pass_signal(struct child_run *run, int number)
     }
 }
 
-/* Handles every child that has exited or stopped, including the command's orphans. If the watchdog
- * has died, kills the command's group; its id cannot have been reused, since one member is not yet
- * reaped. */
+/* Handles every child that has exited or stopped, including the command's orphans. */
 static void collect(struct child_run *run)
 {
     int status = 0;
@@ -197,16 +222,34 @@ static void collect(struct child_run *run)
     while ((pid = child_reap(&run->child, &status)) > 0) {
         if (pid == run->child.pid) {
             run->rest_ns = tenure_now_ns() + ahead_ns_of(run->plan->ttl_ms);
-        } else if (pid == run->watchdog.pid) {
-            run->watchdog.pid = 0;
-            run->no_watchdog = !run->child.ended;
-            if (child_group_runs(&run->child)) {
-                complain("INTERNAL: the watchdog process was killed, so the command is stopped",
-                         NULL);
-                (void)kill(-run->child.pid, SIGKILL);
+            if (run->stop_signal == 0 && WIFSIGNALED(status)) { /* as by ^C, which bypasses us */
+                run->stop_signal = SIGTERM;
             }
+        } else if (pid == run->watchdog.pid) {
+            note_watchdog_death(run);
         }
     }
+}
+
+/* Kills the job. From now on, only an unreaped member keeps the group's id from being reused. */
+static void note_watchdog_death(struct child_run *run)
+{
+    bool group_runs = child_group_runs(&run->child);
+    run->watchdog.pid = 0;
+    run->no_watchdog = !run->child.ended;
+    if (!group_runs) {
+        strays_forget_group(&run->strays);
+    }
+    if (job_runs(run)) {
+        complain("INTERNAL: the watchdog process was killed, so the command is stopped", NULL);
+    }
+    if (run->no_watchdog || run->stop_signal != 0) {
+        run->stop_signal = SIGKILL;
+        strays_kill(&run->strays);
+    } else if (group_runs) {
+        (void)kill(-run->child.pid, SIGKILL);
+    }
+    strays_forget_group(&run->strays);
 }
 
 /* Returns the time until the next check of the lease. The watchdog learns of a renewal only through
@@ -229,7 +272,8 @@ static void look_at_lease(struct child_run *run)
     uint64_t until_ns = run->plan->until_ns(run->plan->ctx);
     if (until_ns == 0) {
         run->lost = run->lost || !run->child.ended;
-        kill_group(run);
+        run->stop_signal = run->lost ? SIGKILL : run->stop_signal;
+        kill_job(run);
     } else if (until_ns != run->until_ns) {
         run->until_ns = until_ns;
         watchdog_extend(&run->watchdog, until_ns);

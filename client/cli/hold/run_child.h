@@ -1,9 +1,9 @@
 /* Runs a command for as long as a lease lasts.
  *
  * The command gets its own process group, and the terminal if this process had it. It is sent
- * SIGTERM shortly before the lease would expire, and its whole group is killed when the lease has
- * ended. A watchdog process (watchdog.h) does that even if this process cannot. Signals sent to
- * this process are passed on to the command. */
+ * SIGTERM shortly before the lease would expire, and its group and its strays (strays.h) are killed
+ * when the lease has ended. A watchdog process (watchdog.h) does that even if this process cannot.
+ * Signals sent to this process are passed on to the command. */
 #ifndef CLIENT_CLI_HOLD_RUN_CHILD_H_
 #define CLIENT_CLI_HOLD_RUN_CHILD_H_
 
@@ -32,8 +32,9 @@ struct run_plan {
  * most 5 s. */
 uint64_t ahead_ns_of(uint64_t ttl_ms);
 
-/* Runs the command and waits until it and its process group have ended. The caller must have called
- * block_passed_signals(). This process gives up its standard input and output to the command.
+/* Runs the command and waits until it and its process group have ended, and its strays too if it
+ * was stopped. The caller must have called block_passed_signals(). This process gives up its
+ * standard input and output to the command.
  *
  * Returns EXIT_CODE_DONE and sets *out_code to the command's exit code: 128 + N if signal N ended
  * it, and 126 or 127 if it could not be run. Returns EXIT_CODE_LOST if the command was signalled

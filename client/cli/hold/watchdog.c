@@ -21,6 +21,9 @@
 
 #include "client/cli/cli.h"
 
+/* The byte that tells the parent that the watchdog stops the command. It is no `loss_report`. */
+#define REPORT_ACTED 'a'
+
 /* The exit code of the watchdog process. */
 enum verdict {
     VERDICT_IDLE,
@@ -33,7 +36,8 @@ enum verdict {
  * watchdog kills the group and exits. */
 struct instruction {
     uint64_t until_ns;
-    uint64_t signal_number;
+    uint32_t signal_number;
+    uint32_t stops_job; /* 1 if the signal asks the job to end */
 };
 
 struct watchdog_state {
@@ -62,6 +66,7 @@ static void report_parent_death(const struct watchdog_state *watch);
 static bool command_runs(const struct watchdog_state *watch);
 static void look_at_clock(struct watchdog_state *watch);
 static void act(struct watchdog_state *watch, int signal_number);
+static void stop_job(const struct watchdog_state *watch, int signal_number);
 
 bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan)
 {
@@ -99,7 +104,21 @@ void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns)
 
 void watchdog_signal(const struct watchdog *watchdog, int signal_number)
 {
-    give(watchdog, (struct instruction){.signal_number = (uint64_t)signal_number});
+    give(watchdog, (struct instruction){.signal_number = (uint32_t)signal_number});
+}
+
+void watchdog_stop_job(const struct watchdog *watchdog, int signal_number)
+{
+    give(watchdog, (struct instruction){.signal_number = (uint32_t)signal_number, .stops_job = 1});
+}
+
+bool watchdog_has_acted(const struct watchdog *watchdog)
+{
+    bool has_acted = false;
+    for (char report = 0; recv(watchdog->control_fd, &report, sizeof report, MSG_DONTWAIT) > 0;) {
+        has_acted = has_acted || report == REPORT_ACTED;
+    }
+    return has_acted;
 }
 
 bool watchdog_end(struct watchdog *watchdog)
@@ -209,7 +228,11 @@ static bool step(struct watchdog_state *watch)
     (void)timerfd_settime(watch->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL);
     (void)poll(files, sizeof files / sizeof files[0], -1);
     if (files[2].revents != 0 || (files[1].revents != 0 && !obey(watch))) {
-        (void)kill(-watch->plan.group, SIGKILL);
+        if (watch->acted || watch->control_fd < 0) {
+            strays_kill(watch->plan.strays);
+        } else {
+            (void)kill(-watch->plan.group, SIGKILL);
+        }
         return false;
     }
     if (files[3].revents != 0) {
@@ -241,7 +264,9 @@ static bool obey(struct watchdog_state *watch)
     ssize_t len = 0;
     while ((len = recv(watch->control_fd, &instruction, sizeof instruction, MSG_DONTWAIT)) ==
            sizeof instruction) {
-        if (instruction.signal_number != 0) {
+        if (instruction.stops_job != 0) {
+            stop_job(watch, (int)instruction.signal_number);
+        } else if (instruction.signal_number != 0) {
             (void)kill(-watch->plan.group, (int)instruction.signal_number);
         } else if (instruction.until_ns != 0) {
             watch->plan.until_ns = instruction.until_ns;
@@ -253,6 +278,7 @@ static bool obey(struct watchdog_state *watch)
     if (len >= 0 || errno != EAGAIN) {
         (void)close(watch->control_fd);
         watch->control_fd = -1;
+        (void)strays_find(watch->plan.strays);
         report_parent_death(watch);
         return !watch->plan.nested;
     }
@@ -290,15 +316,29 @@ static void look_at_clock(struct watchdog_state *watch)
     } else if (!watch->warned && now_ns >= watch->plan.until_ns - watch->plan.ahead_ns) {
         watch->warned = true;
         act(watch, SIGTERM);
-        (void)kill(-watch->plan.group, SIGCONT); /* a stopped process would not handle it */
     }
 }
 
-/* Sends a signal to the command's process group. If the command itself is still running, and not
- * just processes that it left behind, records that the watchdog has acted, which the watchdog's
- * exit code reports. */
+/* Stops the job. If the command itself is still running, and not just processes that it left
+ * behind, records that the watchdog has acted, which a report and the exit code tell the parent. */
 static void act(struct watchdog_state *watch, int signal_number)
 {
-    watch->acted = watch->acted || command_runs(watch);
+    if (!watch->acted && command_runs(watch)) {
+        const char report = REPORT_ACTED;
+        watch->acted = true;
+        (void)!send(watch->control_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
+    }
+    stop_job(watch, signal_number);
+}
+
+/* SIGKILL goes to the strays too. Any other signal goes to the command's group alone. */
+static void stop_job(const struct watchdog_state *watch, int signal_number)
+{
+    if (signal_number == SIGKILL) {
+        strays_kill(watch->plan.strays);
+        return;
+    }
+    (void)strays_find(watch->plan.strays);
     (void)kill(-watch->plan.group, signal_number);
+    (void)kill(-watch->plan.group, SIGCONT); /* a stopped process would not handle it */
 }

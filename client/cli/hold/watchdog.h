@@ -7,11 +7,11 @@
  *          └── lease is renewed ◄──┘
  *
  * It also sends SIGKILL as soon as the cluster shows that the lease is lost (loss_watch.h).
+ * Whenever it kills the group unasked, it kills the command's strays too (strays.h).
  *
  * The watchdog has its own session, so neither ^Z nor a signal to its parent's group reaches it,
- * and it holds none of the command's files for longer than its parent. All signals to the command's
- * group go through it, because only it can be sure that the group id has not been reused: it keeps
- * an unreaped child of its own in that group. */
+ * and it holds none of the command's files for longer than its parent. While it lives, the id of
+ * the command's group cannot be reused: it keeps an unreaped child of its own in that group. */
 #ifndef CLIENT_CLI_HOLD_WATCHDOG_H_
 #define CLIENT_CLI_HOLD_WATCHDOG_H_
 
@@ -20,6 +20,7 @@
 #include <sys/types.h>
 
 #include "client/cli/hold/loss_watch.h"
+#include "client/cli/hold/strays.h"
 
 struct watchdog {
     pid_t pid; /* the watchdog process, a child of this one; 0 if there is none */
@@ -30,8 +31,9 @@ struct watchdog_plan {
     /* The command's process group. It must be in this process's session, and its leader must not
      * have been reaped. */
     pid_t group;
-    uint64_t until_ns; /* when the lease expires (see tenure_now_ns()) */
-    uint64_t ahead_ns; /* how long before `until_ns` the group is sent SIGTERM */
+    struct strays *strays; /* the command's; the watchdog works on the copy that fork() makes */
+    uint64_t until_ns;     /* when the lease expires (see tenure_now_ns()) */
+    uint64_t ahead_ns;     /* how long before `until_ns` the group is sent SIGTERM */
     /* The command's arguments. They are the tail of this process's own argv, which the watchdog
      * overwrites to rename itself. */
     char *const *argv;
@@ -54,6 +56,14 @@ void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns);
 
 /* Has the watchdog send the signal to the command's process group. */
 void watchdog_signal(const struct watchdog *watchdog, int signal_number);
+
+/* As watchdog_signal(), for a signal that asks the job to end. The watchdog first looks for strays,
+ * so that it can kill them if this process dies. SIGCONT follows the signal. */
+void watchdog_stop_job(const struct watchdog *watchdog, int signal_number);
+
+/* Returns true if, since the last call, the watchdog has begun to stop the command because the
+ * lease was expiring or lost. That is known before the command gets the signal. */
+bool watchdog_has_acted(const struct watchdog *watchdog);
 
 /* Kills what is left of the command's group, then ends the watchdog and reaps it. Returns true if
  * the watchdog had signalled the command because the lease was expiring or lost. */

@@ -1,0 +1,248 @@
+/* A search reads the parent of each process in the session from /proc/PID/stat. The file `children`
+ * would be quicker, but it lists the children of one thread only, and some kernels lack it.
+ *
+ * Nothing keeps a stray's pid or group id from being reused, and its group may have members that
+ * are not the command's. So each stray is signalled by itself, through a pidfd. */
+#include "client/cli/hold/strays.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/pidfd.h>
+#include <unistd.h>
+
+/* Fields of /proc/PID/stat, numbered as in proc(5). */
+#define FIELD_PARENT  4u
+#define FIELD_GROUP   5u
+#define FIELD_THREADS 20u
+#define FIELD_START   22u
+
+/* Limits the repeats of a search or a kill, since a job can fork for ever. */
+#define ROUNDS_MAX 8u
+
+static bool has_adopter(const struct strays *strays);
+static void forget_ended(struct strays *strays);
+static bool add_new(struct strays *strays);
+static bool is_of_job(const struct strays *strays, const struct job_process *process);
+static const struct job_process *tracked(const struct strays *strays, pid_t pid);
+static void ask_group(struct strays *strays, pid_t group, int number);
+static void signal_process(const struct strays *strays, const struct job_process *process,
+                           int number);
+static bool still_runs(const struct strays *strays, const struct job_process *process);
+static bool read_process(const struct strays *strays, pid_t pid, struct job_process *out_process);
+static bool proc_is_ours(void);
+
+void strays_init(struct strays *strays, pid_t command, bool has_children)
+{
+    strays->session = getsid(0);
+    strays->group = command;
+    /* Session 0 began outside this PID namespace, whose init adopts the orphans of all who enter.
+     */
+    strays->adopter = getpid() == 1 && strays->session == 0 ? 0 : getpid();
+    strays->since = 0;
+    strays->count = 0;
+    if (has_children && strays_find(strays)) {
+        /* The orphans of an earlier child in the session cannot be told from the command's. */
+        strays->adopter = strays->count > 1 ? 0 : strays->adopter;
+        strays->since = strays->count > 1 ? 0 : strays->processes[0].start;
+        strays->count = 0;
+    }
+}
+
+void strays_forget_group(struct strays *strays)
+{
+    strays->group = 0;
+}
+
+bool strays_find(struct strays *strays)
+{
+    forget_ended(strays);
+    /* One reading misses a child with a smaller pid than its parent, and one that was forked
+     * meanwhile by a parent that has then exited. */
+    (void)add_new(strays);
+    for (unsigned round = 1; round < ROUNDS_MAX && add_new(strays); round++) {
+    }
+    return strays->count > 0;
+}
+
+void strays_ask_orphans(struct strays *strays, int number)
+{
+    (void)strays_find(strays);
+    for (size_t i = 0; i < strays->count; i++) {
+        const struct job_process *process = &strays->processes[i];
+        if (!process->is_asked && process->group != strays->group &&
+            tracked(strays, process->parent) == NULL) {
+            ask_group(strays, process->group, number);
+        }
+    }
+}
+
+void strays_kill(struct strays *strays)
+{
+    if (!has_adopter(strays)) { /* with one, the search need not delay the group's end */
+        (void)strays_find(strays);
+    }
+    if (strays->group != 0) {
+        (void)kill(-strays->group, SIGKILL);
+    }
+    for (unsigned round = 0; round < ROUNDS_MAX && strays_find(strays); round++) {
+        for (size_t i = 0; i < strays->count; i++) {
+            signal_process(strays, &strays->processes[i], SIGKILL);
+        }
+    }
+}
+
+/* --- the search ------------------------------------------------------------------------------- */
+
+/* The watchdog outlives the adopter, whose pid may then be reused. */
+static bool has_adopter(const struct strays *strays)
+{
+    return strays->adopter != 0 && (strays->adopter == getpid() || strays->adopter == getppid());
+}
+
+/* Also updates the parent and the group of each process that remains. */
+static void forget_ended(struct strays *strays)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < strays->count; i++) {
+        const struct job_process old = strays->processes[i];
+        struct job_process now;
+        if (read_process(strays, old.pid, &now) && now.start == old.start) {
+            now.is_asked = old.is_asked && now.group == old.group;
+            strays->processes[count++] = now;
+        }
+    }
+    strays->count = count;
+}
+
+/* Reads /proc once. Returns true if that has added a process. */
+static bool add_new(struct strays *strays)
+{
+    int fd = proc_is_ours() ? open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (fd < 0) {
+        return false;
+    }
+    size_t count_before = strays->count;
+    _Alignas(struct dirent64) char entries[8192];
+    for (ssize_t len; (len = getdents64(fd, entries, sizeof entries)) > 0;) {
+        for (ssize_t at = 0; at < len && strays->count < STRAYS_MAX;) {
+            const struct dirent64 *entry = (const void *)(entries + at);
+            pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
+            struct job_process process;
+            if (pid > 0 && tracked(strays, pid) == NULL && read_process(strays, pid, &process) &&
+                is_of_job(strays, &process)) {
+                strays->processes[strays->count++] = process;
+            }
+            at += entry->d_reclen;
+        }
+    }
+    (void)close(fd);
+    return strays->count > count_before;
+}
+
+static bool is_of_job(const struct strays *strays, const struct job_process *process)
+{
+    if (strays->group != 0 && process->group == strays->group) {
+        return true;
+    }
+    if (process->parent == strays->adopter && has_adopter(strays)) {
+        return process->start >= strays->since;
+    }
+    const struct job_process *parent = tracked(strays, process->parent);
+    return parent != NULL && still_runs(strays, parent);
+}
+
+/* Returns NULL if the pid is not tracked. */
+static const struct job_process *tracked(const struct strays *strays, pid_t pid)
+{
+    for (size_t i = 0; i < strays->count; i++) {
+        if (strays->processes[i].pid == pid) {
+            return &strays->processes[i];
+        }
+    }
+    return NULL;
+}
+
+/* --- signals ---------------------------------------------------------------------------------- */
+
+/* Signals the tracked members of the group, unless it was asked before: its new members are then
+ * part of its clean-up. */
+static void ask_group(struct strays *strays, pid_t group, int number)
+{
+    bool was_asked = false;
+    for (size_t i = 0; i < strays->count; i++) {
+        was_asked |= strays->processes[i].group == group && strays->processes[i].is_asked;
+    }
+    for (size_t i = 0; i < strays->count; i++) {
+        struct job_process *process = &strays->processes[i];
+        if (process->group == group && !was_asked) {
+            signal_process(strays, process, number);
+            signal_process(strays, process, SIGCONT); /* a stopped process would not handle it */
+        }
+        process->is_asked |= process->group == group;
+    }
+}
+
+/* The pidfd is opened before the check, so it refers to the process that passes the check. Without
+ * pidfds, as before Linux 5.3, the signal follows the check directly. */
+static void signal_process(const struct strays *strays, const struct job_process *process,
+                           int number)
+{
+    int fd = pidfd_open(process->pid, 0);
+    if (still_runs(strays, process)) {
+        (void)(fd >= 0 ? pidfd_send_signal(fd, number, NULL, 0) : kill(process->pid, number));
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+}
+
+/* --- /proc ------------------------------------------------------------------------------------ */
+
+static bool still_runs(const struct strays *strays, const struct job_process *process)
+{
+    struct job_process now;
+    return read_process(strays, process->pid, &now) && now.start == process->start;
+}
+
+/* Returns false if the process has ended, or is in another session. */
+static bool read_process(const struct strays *strays, pid_t pid, struct job_process *out_process)
+{
+    char text[1024];
+    (void)snprintf(text, sizeof text, "/proc/%d/stat", pid);
+    int fd = getsid(pid) == strays->session ? open(text, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd < 0) {
+        return false;
+    }
+    ssize_t len = read(fd, text, sizeof text - 1);
+    (void)close(fd);
+    text[len > 0 ? len : 0] = '\0';
+    char *at = strrchr(text, ')'); /* the name before it may contain anything */
+    if (at == NULL || strlen(at) < sizeof ") S") {
+        return false;
+    }
+    bool is_zombie = at[2] == 'Z' || at[2] == 'X';
+    at += strlen(") S");
+    long long fields[FIELD_START + 1];
+    for (unsigned field = FIELD_PARENT; field <= FIELD_START; field++) {
+        fields[field] = strtoll(at, &at, 10);
+    }
+    if (is_zombie && fields[FIELD_THREADS] <= 1) { /* with more, only its first thread has ended */
+        return false;
+    }
+    *out_process = (struct job_process){.start = (uint64_t)fields[FIELD_START],
+                                        .pid = pid,
+                                        .parent = (pid_t)fields[FIELD_PARENT],
+                                        .group = (pid_t)fields[FIELD_GROUP]};
+    return true;
+}
+
+/* The /proc of another PID namespace has other pids than kill() takes. */
+static bool proc_is_ours(void)
+{
+    char text[16] = {0};
+    return readlink("/proc/self", text, sizeof text - 1) > 0 && strtol(text, NULL, 10) == getpid();
+}
