@@ -40,7 +40,7 @@ def is_system_call(called):
     return called.__qualname__ in ("poll.poll", "getpid")
 
 
-@pytest.mark.parametrize("verb", ["take", "claim", "renew", "heartbeat"])
+@pytest.mark.parametrize("verb", ["take", "claim", "acquire", "renew", "heartbeat"])
 def test_a_call_on_an_idle_connection_does_little(fake, monkeypatch, verb):
     # One wait, however slow the machine.
     monkeypatch.setattr("tenure._internal.rpc.connection._SLICE_MS", 60_000)
