@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "client/cli/hold/held_key.h"
+#include "client/cli/hold/inherited_claim.h"
 #include "client/cli/hold/run_child.h"
 #include "client/cli/socket_url.h"
 
@@ -135,8 +136,12 @@ static bool export_lease(const struct cli *cli, const struct held_key_grant *gra
     const struct options *options = &cli->options;
     char token[24];
     (void)snprintf(token, sizeof token, "%llu", (unsigned long long)grant->token);
+    const char *owner = tenure_client_owner(cli->client);
+    const char *inherited = getenv("TENURE_OWNER");
+    bool is_generated = options->owner == NULL && (inherited == NULL || inherited[0] == '\0');
     return setenv("TENURE_KEY", grant->key, 1) == 0 && setenv("TENURE_TOKEN", token, 1) == 0 &&
-           setenv("TENURE_OWNER", tenure_client_owner(cli->client), 1) == 0 &&
+           setenv("TENURE_OWNER", owner, 1) == 0 &&
+           (!is_generated || setenv(GENERATED_OWNER_VARIABLE, owner, 1) == 0) &&
            (options->ns == NULL || setenv("TENURE_NAMESPACE", options->ns, 1) == 0) &&
            (options->socket == NULL || export_socket(options->socket));
 }

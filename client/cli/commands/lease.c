@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "client/cli/default_ttl.h"
+#include "client/cli/hold/inherited_claim.h"
 #include "client/cli/interrupt.h"
 #include "client/cli/permit_options.h"
 
@@ -21,7 +22,11 @@ static enum tenure_error call_until_served(const struct cli *cli, lease_verb ver
                                            struct tenure_permit_call ask,
                                            struct tenure_reply **out_reply,
                                            struct tenure_failure *out_failure);
+static enum exit_code claim_under_hold(struct cli *cli, lease_verb verb,
+                                       struct tenure_permit_call ask);
 static enum exit_code show(const struct cli *cli, const struct tenure_reply *reply);
+static enum exit_code show_outcomes(const struct cli *cli, const struct tenure_outcome *list,
+                                    size_t count, const struct tenure_reply *reply);
 static json_t *json_of_outcome(const struct tenure_outcome *outcome,
                                const struct tenure_reply *reply);
 static bool has_lease(enum tenure_outcome_kind kind);
@@ -57,6 +62,9 @@ enum exit_code command_acquire(struct cli *cli)
         .permits = list.permits,
         .permit_count = list.count,
     };
+    if (inherited_claim_applies(cli)) {
+        return claim_under_hold(cli, NULL, ask);
+    }
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     enum exit_code code = call_interruptibly(cli, NULL, ask, &reply, &failure) == TENURE_ERROR_NONE
@@ -198,9 +206,10 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
         free(items);
         return code;
     }
-    enum tenure_error error = call_until_served(cli, verb, ask, &reply, &failure);
     enum exit_code code = EXIT_CODE_DONE;
-    if (error != TENURE_ERROR_NONE) {
+    if (verb == tenure_claim && inherited_claim_applies(cli)) {
+        code = claim_under_hold(cli, verb, ask);
+    } else if (call_until_served(cli, verb, ask, &reply, &failure) != TENURE_ERROR_NONE) {
         code = report_failure(cli, &failure);
     } else {
         code = show(cli, reply);
@@ -244,6 +253,39 @@ static enum tenure_error call_until_served(const struct cli *cli, lease_verb ver
     }
 }
 
+/* Runs `claim`, or `acquire` if `verb` is NULL, by the rule of inherited_claim.h. The node would
+ * not make an owner wait for its own lease, so --wait polls for the end of such a lease. */
+static enum exit_code claim_under_hold(struct cli *cli, lease_verb verb,
+                                       struct tenure_permit_call ask)
+{
+    uint64_t began_ns = tenure_now_ns();
+    uint64_t end_ns = began_ns + ask.call.deadline_ms * NS_PER_MS;
+    for (;;) {
+        struct inherited_claim claim;
+        struct tenure_failure failure;
+        enum tenure_error error = inherited_claim_run(cli, verb, ask, &claim, &failure);
+        uint64_t waited_ms = (tenure_now_ns() - began_ns) / NS_PER_MS + RETRY_MS;
+        bool may_pass = error == TENURE_ERROR_UNAVAILABLE ||
+                        (error == TENURE_ERROR_NONE && claim.is_own && ask.call.item_count == 1);
+        if (!may_pass || waited_ms >= cli->options.wait_ms) {
+            enum exit_code code =
+                error == TENURE_ERROR_NONE
+                    ? show_outcomes(cli, claim.outcomes, ask.call.item_count,
+                                    claim.reply != NULL ? claim.reply : claim.read)
+                    : report_failure(cli, &failure);
+            inherited_claim_deinit(&claim);
+            return code;
+        }
+        inherited_claim_deinit(&claim);
+        (void)poll(NULL, 0, RETRY_MS);
+        ask.call.wait_ms = cli->options.wait_ms - waited_ms;
+        if (ask.call.deadline_ms != 0) {
+            ask.call.deadline_ms = deadline_left_ms(end_ns);
+            ask.call.wait_ms = min_u64(ask.call.wait_ms, ask.call.deadline_ms);
+        }
+    }
+}
+
 /* Returns the call's timeout: --deadline if given, and otherwise any --wait plus the default. */
 static uint64_t deadline_ms(const struct options *options)
 {
@@ -253,14 +295,20 @@ static uint64_t deadline_ms(const struct options *options)
     return deadline_for_wait_ms(options->wait_ms);
 }
 
+static enum exit_code show(const struct cli *cli, const struct tenure_reply *reply)
+{
+    return show_outcomes(cli, reply->outcomes, reply->outcome_count, reply);
+}
+
 /* Prints the outcomes, and returns the exit code of the worst: unknown, then unavailable, refused,
  * done. */
-static enum exit_code show(const struct cli *cli, const struct tenure_reply *reply)
+static enum exit_code show_outcomes(const struct cli *cli, const struct tenure_outcome *list,
+                                    size_t count, const struct tenure_reply *reply)
 {
     enum exit_code code = EXIT_CODE_DONE;
     json_t *outcomes = cli->options.json ? json_array() : NULL;
-    for (size_t i = 0; i < reply->outcome_count; i++) {
-        const struct tenure_outcome *outcome = &reply->outcomes[i];
+    for (size_t i = 0; i < count; i++) {
+        const struct tenure_outcome *outcome = &list[i];
         enum exit_code own = exit_code_of_outcome(outcome->kind);
         code = own > code ? own : code;
         if (outcomes != NULL) {
