@@ -422,7 +422,7 @@ UNIT_WITH(test_cli__a_holder_runs_nothing_beside_its_namesake, set_up, tear_down
     assert_int_equal(ran->code, 121);
     assert_string_equal(ran->out, "");
     struct fake_seen seen = fake_node_seen(fixture->node);
-    assert_int_equal(seen.method, PROTO_METHOD_CLAIM); /* and no release */
+    assert_int_equal(seen.method, PROTO_METHOD_ACQUIRE); /* and no release */
     assert_int_equal(seen.requests, 1);
 }
 

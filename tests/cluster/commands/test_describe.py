@@ -32,7 +32,8 @@ def case_describe_stuck():
         asked, other = cluster.followers()
         here, there = Queues(cluster, cluster.leader(), stack), Queues(cluster, other, stack)
         holder = here.enter("k")
-        waiters = [there.start("k", *WAITS), here.start("k", *WAITS)]
+        waiters = [there.start("k", "--wait", "1m", verb="claim"),
+                   here.start("k", "--wait", "1m", verb="claim")]
         shows(cluster, asked, [], r"^KEY WAITING k 2$")
         expect(cluster.cli(asked, "describe"), 0, r"\A\Z")
         expect(cluster.cli(asked, "describe", "k"), 0, r"\Ak own .* waiting=0\n\Z")

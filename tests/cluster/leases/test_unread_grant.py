@@ -125,7 +125,7 @@ def case_command_leaves_no_grant_unread():
              "--wait", "60s", "--", "true"], stderr=subprocess.DEVNULL))
         stack.callback(command.kill)
         first = stack.enter_context(listener.accept()[0])
-        check(b"claim" in first.recv(1 << 16), "the first request is no claim")
+        check(b"acquire" in first.recv(1 << 16), "the first request is no acquire")
         while not stack.enter_context(listener.accept()[0]).recv(1):
             pass  # Without a request, the command only looks whether a node listens.
         first.setblocking(False)
