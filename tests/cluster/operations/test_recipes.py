@@ -89,6 +89,21 @@ def mail_of(*jobs):
     return "".join(job.communicate(timeout=60)[0] for job in jobs)
 
 
+def case_recipes_cron_time_limit():
+    """The recipe's time limit, with shorter times, ends a script that traps SIGTERM and hangs."""
+    limit = re.search(r"`(-- timeout .*?)`", pathlib.Path(ROOT, PAGE).read_text("utf-8"))[1]
+    limit = re.sub(r"\b1[hm]\b", "1s", limit)
+    with Cluster(1) as cluster, temporary_folder() as home:
+        script = pathlib.Path(home, "sync.sh")
+        script.write_text("#!/bin/sh\ntrap 'echo asked' TERM\n"
+                          "for _ in $(seq 100); do sleep 0.1; done\necho survived\n")
+        script.chmod(0o755)
+        hold = "tenure hold sync --wait 0s --quiet"
+        both = f"{hold} {limit}; {hold} -- echo next"
+        mail = mail_of(start_as_cron(both, cluster.nodes[0], home))
+        check("survived" not in mail and mail.endswith("next\n"), f"cron would mail: {mail}")
+
+
 def case_recipes_cron():
     """Of three hosts one runs each job, runs do not overlap, and only a failure causes mail."""
     text = pathlib.Path(ROOT, PAGE).read_text("utf-8")
