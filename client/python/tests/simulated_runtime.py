@@ -79,6 +79,10 @@ class SimulatedRuntime:
         self.start(run_work())
         return lambda: None
 
+    async def sleep_until(self, until_ns):
+        while self.now_ns < until_ns:
+            await self.wait_in([], until_ns)
+
     def latch(self):
         return _Latch(self)
 

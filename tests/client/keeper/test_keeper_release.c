@@ -2,6 +2,7 @@
  * names. */
 #include <signal.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "client/tenure.h"
 #include "tests/client/fake_node.h"
@@ -117,6 +118,59 @@ UNIT(test_keeper_release__follows_a_grant_that_it_has_not_heard_of)
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
     fake_node_stop(node, false);
+}
+
+/* Claims the box as token 5 at a node that then plays `steps`, and releases it. Returns the
+ * outcome, or UNKNOWN for that error. */
+static enum tenure_outcome_kind release_at(const struct fake_step *steps, unsigned count)
+{
+    const struct keyed_outcome grant = {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 5}};
+    struct fake_step script[FAKE_NODE_STEPS_MAX] = {
+        {.reply = {.outcomes = &grant, .outcome_count = 1}}};
+    memcpy(script + 1, steps, count * sizeof *steps);
+    struct fake_node *node = fake_node_start(script, count + 1);
+    const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
+    const struct tenure_call call = {.items = &box, .item_count = 1};
+    struct tenure_client *client = NULL;
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    reply = NULL;
+    enum tenure_error error = tenure_keeper_release(keeper, &call, &reply, NULL);
+    assert_int_equal(error, reply != NULL ? TENURE_ERROR_NONE : TENURE_ERROR_UNKNOWN);
+    enum tenure_outcome_kind kind = reply ? reply->outcomes[0].kind : TENURE_OUTCOME_UNKNOWN;
+    tenure_reply_free(reply);
+    assert_false(tenure_keeper_holds(keeper, NULL, "box"));
+    assert_int_equal(fake_node_seen(node).requests, count + 1);
+    tenure_keeper_destroy(keeper);
+    tenure_client_destroy(client);
+    fake_node_stop(node, false);
+    return kind;
+}
+
+UNIT(test_keeper_release__is_repeated_until_it_is_answered)
+{
+    const struct keyed_outcome unknown = {.outcome = {.kind = OUTCOME_KIND_UNKNOWN}};
+    const struct keyed_outcome released = {.outcome = {.kind = OUTCOME_KIND_RELEASED}};
+    const struct fake_step steps[] = {{.kind = FAKE_STEP_HANG_UP},
+                                      {.reply = {.outcomes = &unknown, .outcome_count = 1}},
+                                      {.kind = FAKE_STEP_HANG_UP},
+                                      {.reply = {.outcomes = &released, .outcome_count = 1}}};
+    assert_int_equal(release_at(steps, 4), TENURE_OUTCOME_RELEASED);
+    assert_int_equal(release_at(steps + 1, 3), TENURE_OUTCOME_RELEASED);
+}
+
+UNIT(test_keeper_release__that_is_repeated_leaves_a_later_lease_of_our_owner)
+{
+    const struct keyed_outcome later = {
+        .outcome = {.kind = OUTCOME_KIND_STALE,
+                    .holder = {.owner = slice_text("me"), .state = LEASE_STATE_OWN, .token = 9}}};
+    const struct fake_step steps[] = {{.kind = FAKE_STEP_HANG_UP},
+                                      {.reply = {.outcomes = &later, .outcome_count = 1}}};
+    assert_int_equal(release_at(steps, 2), TENURE_OUTCOME_UNKNOWN);
 }
 
 static void *wait_for_the_box(void *ctx)

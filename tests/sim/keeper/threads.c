@@ -165,6 +165,12 @@ bool threads_await_change(void)
     return false;
 }
 
+bool threads_pause(const void *self)
+{
+    const struct thread *thread = self;
+    return thread->is_ready == NULL && thread->until_ns > tenure_now_ns();
+}
+
 void threads_wait(bool (*is_ready)(const void *ctx), const void *ctx, uint64_t until_ns)
 {
     CHECK(running != &scheduler);

@@ -33,6 +33,9 @@ bool threads_sleep(enum thread_kind kind);
 /* Returns true if a thread waits for the keeper's condition variable. */
 bool threads_await_change(void);
 
+/* Returns true if the thread, a value of threads_self(), waits only for a later time. */
+bool threads_pause(const void *self);
+
 /* The calling thread sleeps until `until_ns`, or until `is_ready`, which may be NULL, holds. */
 void threads_wait(bool (*is_ready)(const void *ctx), const void *ctx, uint64_t until_ns);
 
