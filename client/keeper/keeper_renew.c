@@ -80,10 +80,11 @@ static bool on_call_overdue(void *ctx, size_t idx)
     struct lease_set_entry **leases = keeper->due + (call->items - items_of(pass));
     bool is_needed = false;
     keeper_lock_first(keeper);
+    uint64_t now_ns = tenure_now_ns();
     for (size_t i = 0; i < call->item_count; i++) {
-        is_needed |= lease_set_overdue(&keeper->lease_set, leases[i]);
+        is_needed |= lease_set_overdue(&keeper->lease_set, leases[i], now_ns);
     }
-    uint64_t next_review_ns = tenure_now_ns() + ms_to_ns(call->deadline_ms);
+    uint64_t next_review_ns = now_ns + ms_to_ns(call->deadline_ms);
     is_needed = is_needed && !keeper->stopping &&
                 !lease_set_has_urgent(&keeper->lease_set, call->ttl_ms, next_review_ns);
     keeper_unlock(keeper);

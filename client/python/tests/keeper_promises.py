@@ -9,6 +9,7 @@ from tenure._internal.rpc.process import NS_PER_MS
 RENEWAL_PART = 1 / 3 + 1 / 12  # The previous renewal may have joined an earlier pass.
 RETRY_PART = 1 / 20
 BUSY_PART = 1 / 6  # So long a renewal may wait for a pass that is under way.
+WARNING_PART = 1 / 4  # JEOPARDY is reported while so much is still left.
 OVERDUE_PART, OVERDUE_GRACE_NS = 1 / 3, 50 * NS_PER_MS
 
 
@@ -123,6 +124,8 @@ class Promises:
             due_ns = self._answered_ns + ttl_ns * (RETRY_PART if self._has_failed else RENEWAL_PART)
             assert now_ns <= due_ns + ttl_ns * BUSY_PART * bool(history.client.passes), (
                 "a failed renewal is not retried soon" if self._has_failed else "a renewal is late")
+        warning_ns = min(history.ttls_ms) * NS_PER_MS * WARNING_PART
+        is_in_jeopardy |= kept.shown[0] - now_ns < warning_ns
         if is_in_jeopardy and not history.listening:
             assert self._last_event is EventKind.JEOPARDY, "a lease's jeopardy is not told"
         if not (self._is_retry_due or self._cluster.watch or history.prompt or history.delayed):

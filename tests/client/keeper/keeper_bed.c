@@ -31,7 +31,8 @@ static void on_event(void *ctx, const struct tenure_event *event)
                           .final = event->final,
                           .token = event->verdict.token,
                           .present_token = event->present_token,
-                          .epoch = event->verdict.epoch};
+                          .epoch = event->verdict.epoch,
+                          .cause = tenure_event_cause(event, NULL)};
     (void)snprintf(told->key, sizeof told->key, "%s", event->verdict.key);
     (void)pthread_cond_signal(&fixture->more);
     pthread_mutex_unlock(&fixture->lock);

@@ -19,6 +19,7 @@ struct told {
     uint64_t token;
     uint64_t present_token;
     uint64_t epoch;
+    const char *cause;
 };
 
 struct fixture {

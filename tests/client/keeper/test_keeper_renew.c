@@ -1,4 +1,5 @@
 /* Renewals beside other calls, at a real node whose program the first argument names. */
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -183,4 +184,28 @@ UNIT_WITH(test_keeper_renew__nothing_is_sent_after_a_release_D12, gateway_set_up
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
     assert_false(sent_after);
+}
+
+/* The first renewal hangs, and the others become due behind it. */
+UNIT_WITH(test_keeper_renew__each_loss_in_an_outage_follows_a_warning,
+          gateway_set_up, gateway_tear_down)
+{
+    struct fixture *fixture = *state;
+    const char *const keys[] = {"0", "1", "2", "3", "4"};
+    bool is_warned[5] = {false};
+    for (unsigned i = 0; i < 5; i++) {
+        (void)claim(fixture, keys[i]);
+        sleep_ms(TTL_MS / 15);
+    }
+    assert_int_equal(kill(fixture->node, SIGSTOP), 0);
+    for (unsigned losses = 0; losses < 5;) {
+        struct told told = next_event(fixture);
+        if (told.kind == TENURE_EVENT_LOST) {
+            assert_true(is_warned[told.key[0] - '0']);
+            assert_non_null(told.cause);
+            assert_string_equal(told.cause, "unreachable");
+            losses++;
+        }
+        is_warned[told.key[0] - '0'] = told.kind == TENURE_EVENT_JEOPARDY;
+    }
 }

@@ -624,3 +624,18 @@ UNIT(test_lease_set__what_is_reserved_is_renewed)
     expect_count(&keeping, S(9), 0);
     lease_set_deinit(&keeping);
 }
+
+UNIT(test_lease_set__a_process_that_waits_for_an_overdue_renewal_is_not_paused)
+{
+    struct lease_set lease_set;
+    struct lease_set_entry *due[1];
+    bool reestablish = false;
+    lease_set_init(&lease_set);
+    acquire(&lease_set, "a", 1, S(1));
+    assert_int_equal(gather_due(&lease_set, S(5), due, 1, &reestablish), 1);
+    assert_true(lease_set_overdue(&lease_set, due[0], S(12)));
+    expect_news(&lease_set, S(16), HELD_LEASE_STATE_LOST);
+    assert_string_equal(due[0]->deadline_cause, "unreachable");
+    lease_set_not_renewed(&lease_set, due[0], true, S(16));
+    lease_set_deinit(&lease_set);
+}

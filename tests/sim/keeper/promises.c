@@ -6,6 +6,7 @@
 #define RENEWAL_PARTS 3u  /* a renewal is due after each third of the TTL */
 #define EARLY_PARTS   12u /* but the last one may have joined a batch this much early */
 #define RETRY_PARTS   20u
+#define WARNING_PARTS 4u /* JEOPARDY is reported while this part of the TTL is still left */
 
 #define REQUIRE(is_kept, otherwise) history_require(promises->history, is_kept, key, otherwise)
 
@@ -276,6 +277,10 @@ static void check_key(struct promises *promises, unsigned key, bool all_sleep)
     REQUIRE(!notifier_sleeps || ((unsigned)known->event_kind == entry->lease.state &&
                                  known->event_token == entry->lease.token),
             "a new state or token is not reported");
+    uint64_t ttl_ns = ms_to_ns(min_u64(entry->lease.ttl_ms, entry->open_ttl_ms));
+    REQUIRE(!notifier_sleeps || known->event_kind == TENURE_EVENT_JEOPARDY ||
+                until_ns >= ms_to_ns(now_ms) + ttl_ns / WARNING_PARTS,
+            "a lease nears its deadline without a warning");
     REQUIRE(!threads_sleep(THREAD_KIND_RENEWER) || now_ms < known->renewal_ms,
             "the renewer sleeps through a renewal");
     REQUIRE(!all_sleep || now_ms < known->retry_ms ||
@@ -287,14 +292,12 @@ void promises_check(struct promises *promises)
 {
     bool all_sleep = threads_sleep(THREAD_KIND_RENEWER) && threads_sleep(THREAD_KIND_WATCHER) &&
                      threads_sleep(THREAD_KIND_CALLER);
-    /* A teardown pauses before it repeats a request. */
+    /* A teardown or a release pauses before it repeats a request. */
     bool may_pause = promises->history->bypasses_keeper;
     for (unsigned key = 0; key < promises->history->key_count; key++) {
         check_key(promises, key, all_sleep);
         may_pause |= promises->keys[key].is_reserved;
     }
-    history_require(promises->history, !all_sleep || may_pause || !threads_await_change(), 0,
-                    "a call waits for another that has ended");
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &promises->releases)
@@ -303,7 +306,10 @@ void promises_check(struct promises *promises)
         if (!record->has_begun) {
             aim_release(promises, record);
         }
+        may_pause |= threads_pause(record->thread);
     }
+    history_require(promises->history, !all_sleep || may_pause || !threads_await_change(), 0,
+                    "a call waits for another that has ended");
 }
 
 void promises_check_marker(struct promises *promises, struct marker_record *record,
