@@ -20,8 +20,9 @@ type Config struct {
 	// Address is a socket's path, or a URL such as tenure://node1,node2?token_file=/etc/app.token.
 	// The default is $TENURE_SOCKET, or else /run/tenure/api.sock.
 	Address string
-	// Namespace is that of all keys. The default is "default". Unlike the command line, a client
-	// ignores $TENURE_NAMESPACE. It logs a warning if that names another, and Namespace is empty.
+	// Namespace is that of all keys. The default is "default". It is required if
+	// $TENURE_NAMESPACE, which only the command line obeys, names another. Under `tenure hold`,
+	// which sets that variable itself, New only logs a warning.
 	Namespace string
 	// OwnerPrefix begins the owner of each lease, for people and for access rules. A colon and a
 	// suffix that no other live lease has follow it. The default is the host's name.
@@ -59,7 +60,8 @@ type Client struct {
 	unsettled context.Context // ends once no write can take effect unseen
 }
 
-// New returns a client, which connects at its first call. It fails only for a malformed address.
+// New returns a client, which connects at its first call. It fails only for a malformed address,
+// or if [Config.Namespace] is required and empty.
 func New(config Config) (*Client, error) {
 	for _, fallback := range []string{os.Getenv("TENURE_SOCKET"), "/run/tenure/api.sock"} {
 		if config.Address == "" {
@@ -77,6 +79,10 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 	if ignored := os.Getenv("TENURE_NAMESPACE"); config.Namespace == "" && ignored != "" && ignored != "default" {
+		if os.Getenv("TENURE_TOKEN") == "" { // not under `tenure hold`
+			return nil, errorf(ErrInvalid, `TENURE_NAMESPACE is %[1]q, which only the command line obeys; set Config.Namespace `+
+				`to "default" to keep this program's leases where they are, or to %[1]q once all its old copies have stopped`, ignored)
+		}
 		config.Logger.Warn(`tenure: this client ignores TENURE_NAMESPACE and uses the namespace "default"; set Config.Namespace`,
 			"TENURE_NAMESPACE", ignored)
 	}

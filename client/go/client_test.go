@@ -3,14 +3,33 @@
 package tenure_test
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
 
 	"tenure.invalid/tenure"
+	"tenure.invalid/tenure/tenuretest"
 )
 
-func TestIgnoredNamespaceVariableIsReported(t *testing.T) {
+func TestNamespaceVariableIsNotIgnored(t *testing.T) {
+	t.Setenv("TENURE_TOKEN", "")
+	t.Setenv("TENURE_NAMESPACE", "billing")
+	_, err := tenure.New(tenure.Config{})
+	if !errors.Is(err, tenure.ErrInvalid) || !strings.Contains(err.Error(), `set Config.Namespace to "default"`) {
+		t.Errorf("New returned %v", err)
+	}
+	tenuretest.NewClient(t, "unused.sock")
+	for _, row := range [][2]string{{"billing", "default"}, {"billing", "billing"}, {"default", ""}, {"", ""}} {
+		t.Setenv("TENURE_NAMESPACE", row[0])
+		c, err := tenure.New(tenure.Config{Namespace: row[1]})
+		must(t, err)
+		c.Close()
+	}
+}
+
+func TestNamespaceVariableUnderHoldIsOnlyReported(t *testing.T) {
+	t.Setenv("TENURE_TOKEN", "7")
 	for _, row := range []struct {
 		variable, namespace string
 		warnings            int

@@ -45,9 +45,10 @@ func Start(t testing.TB) string {
 }
 
 // NewClient returns a client of the node at address, which is closed when the test ends.
+// Its namespace is "default", whatever the environment says.
 func NewClient(t testing.TB, address string) *tenure.Client {
 	t.Helper()
-	client, err := tenure.New(tenure.Config{Address: address})
+	client, err := tenure.New(tenure.Config{Address: address, Namespace: "default"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,8 +46,14 @@ export class Tenure {
       throw invalid(TypeError, "namespace must be a string that is not empty");
     }
     warnOfOptions("new Tenure", unknown);
-    if (!namespace && (process.env.TENURE_NAMESPACE || "default") !== "default") {
-      warnOnce(`this client ignores TENURE_NAMESPACE=${process.env.TENURE_NAMESPACE} and uses ` +
+    const named = process.env.TENURE_NAMESPACE || "default";
+    if (!namespace && named !== "default") {
+      if (!process.env.TENURE_TOKEN) { // not under `tenure hold`, which sets the variable itself
+        throw invalid(TypeError, `TENURE_NAMESPACE is "${named}", which only the command line ` +
+          `obeys; set the option namespace to "default" to keep this program's leases where ` +
+          `they are, or to "${named}" once all its old copies have stopped`);
+      }
+      warnOnce(`this client ignores TENURE_NAMESPACE=${named} and uses ` +
         'the namespace "default"; set the option namespace');
     }
     this.#namespace = namespace ?? "default";

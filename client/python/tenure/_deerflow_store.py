@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Callable, NoReturn
 
 from tenure._deerflow_breaker import Breaker
 from tenure._internal.protocol.rules import DEADLINE_MS_MIN
+from tenure._internal.rpc.default_namespace import NOT_GIVEN
 from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure.client import Client
 from tenure.duration import Duration, to_ms
@@ -125,7 +126,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         owner_id: str,
         socket_path: str,
         ttl_seconds: float | timedelta,
-        namespace: str = "default",
+        namespace: str = NOT_GIVEN,
         deadline_ms: Duration = CALL_MS_MAX,
     ) -> None:
         deadline_ms = to_ms(deadline_ms)

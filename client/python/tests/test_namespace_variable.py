@@ -1,33 +1,62 @@
-"""A client ignores TENURE_NAMESPACE, and warns if that may surprise."""
+"""A library refuses a TENURE_NAMESPACE that it would ignore, except under `tenure hold`."""
 
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 import tenure
+from tenure import Client, InvalidError, aio
+from tenure._deerflow_store import RaftOwnershipStore
+from tenure.sandbox import AsyncPool, DockerBackend, Pool
+from tenure.testing import RealNode, purge_namespace
+
+OPENERS = [
+    (Client, "default"),
+    (aio.Client, "default"),
+    (partial(RaftOwnershipStore, owner_id="a", socket_path="unused", ttl_seconds=9), "default"),
+    (partial(Pool, DockerBackend("unused")), "sandboxes"),
+    (partial(AsyncPool, DockerBackend("unused")), "sandboxes"),
+]
 
 
-@pytest.mark.parametrize(
-    ("variable", "client", "warnings"),
-    [
-        ("billing", "Client()", 1),
-        ("billing", "aio.Client()", 1),
-        ("billing", "Client(namespace='default')", 0),
-        ("default", "Client()", 0),
-        ("", "Client()", 0),
-    ],
-)
-def test_a_client_without_a_namespace_warns_once(variable, client, warnings):
-    program = f"from tenure import Client, aio; {client}; print({client}.namespace)"
-    done = subprocess.run(
-        [sys.executable, "-c", program],
-        cwd=Path(tenure.__file__).parents[1],
-        env={**os.environ, "TENURE_NAMESPACE": variable},
-        capture_output=True,
-        text=True,
-        check=True,
-    )
+@pytest.fixture(autouse=True)
+def billing(monkeypatch):
+    monkeypatch.setenv("TENURE_NAMESPACE", "billing")
+    monkeypatch.delenv("TENURE_TOKEN", raising=False)
+
+
+@pytest.mark.parametrize(("opener", "default"), OPENERS)
+def test_another_namespace_is_refused_with_the_cure(opener, default):
+    with pytest.raises(InvalidError, match=f"pass namespace='{default}'.* namespace='billing'"):
+        opener()
+
+
+@pytest.mark.parametrize(("opener", "default"), OPENERS)
+def test_a_given_or_equal_namespace_is_no_conflict(opener, default, monkeypatch, caplog):
+    opener(namespace=default)
+    opener(namespace="billing")
+    for value in (default, ""):
+        monkeypatch.setenv("TENURE_NAMESPACE", value)
+        opener()
+    assert not caplog.records
+
+
+def test_a_job_under_hold_is_warned_once(monkeypatch):
+    program = "from tenure import Client, aio; aio.Client(); print(Client().namespace)"
+    build = os.environ["TENURE_BUILD"]
+    with RealNode(f"{build}/tenured") as node:  # The test node itself is not refused.
+        purge_namespace(node.socket_path, "billing")
+        monkeypatch.delenv("TENURE_NAMESPACE")
+        done = subprocess.run(
+            [f"{build}/tenure", "hold", "job", "--socket", node.socket_path, "--namespace",
+             "billing", "--", sys.executable, "-c", program],
+            cwd=Path(tenure.__file__).parents[1],
+            capture_output=True,
+            text=True,
+            check=True,
+        )
     assert done.stdout == "default\n"
-    assert done.stderr.count("TENURE_NAMESPACE") == warnings
+    assert done.stderr.count("TENURE_NAMESPACE") == 1

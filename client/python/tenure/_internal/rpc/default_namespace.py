@@ -1,7 +1,8 @@
-"""The namespace of a client that was given none.
+"""The namespace of a client or a pool that was given none.
 
-The command line obeys TENURE_NAMESPACE. A client only warns of it, because to obey it would move
-the locks of programs that are already deployed.
+The command line obeys TENURE_NAMESPACE. A library that ignored it would give a key two holders, one
+in each namespace. So would one that obeyed it, while older copies of its program run. So the
+library refuses to start. Under `tenure hold`, which sets the variable itself, it only warns.
 """
 
 import functools
@@ -9,29 +10,40 @@ import logging
 import os
 
 from tenure._internal.protocol.rules import NAMESPACE_DEFAULT
+from tenure.errors import InvalidError
 
 
 class _NotGiven(str):
-    """Shows as "default" in a signature, yet can be told from a caller's "default"."""
+    """Shows as its value in a signature, yet can be told from the same name given by a caller."""
 
 
 NOT_GIVEN: str = _NotGiven(NAMESPACE_DEFAULT)
+NOT_GIVEN_TO_POOL: str = _NotGiven("sandboxes")
 
 
 def or_default(namespace: str) -> str:
-    """Returns the caller's namespace, or else the default."""
-    if namespace is not NOT_GIVEN:
+    """Returns the caller's namespace, or else the default. Raises InvalidError if the caller has
+    given none and TENURE_NAMESPACE names another."""
+    if not isinstance(namespace, _NotGiven):
         return namespace
-    ignored = os.environ.get("TENURE_NAMESPACE")
-    if ignored and ignored != NAMESPACE_DEFAULT:
-        _warn_once(ignored)
-    return NAMESPACE_DEFAULT
+    default = str(namespace)
+    named = os.environ.get("TENURE_NAMESPACE") or default
+    if named != default:
+        if not os.environ.get("TENURE_TOKEN"):
+            raise InvalidError(
+                f"TENURE_NAMESPACE is {named!r}, which only the command line obeys; pass "
+                f"namespace={default!r} to keep this program's leases where they are, or "
+                f"namespace={named!r} once all its old copies have stopped",
+                field="namespace",
+            )
+        _warn_once(named, default)
+    return default
 
 
 @functools.cache
-def _warn_once(ignored: str) -> None:
+def _warn_once(ignored: str, default: str) -> None:
     logging.getLogger("tenure").warning(
         "TENURE_NAMESPACE is %r, but the client ignores it and uses %r; pass namespace= to choose",
         ignored,
-        NAMESPACE_DEFAULT,
+        default,
     )
