@@ -7,7 +7,6 @@ package tenure
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -125,7 +124,7 @@ func (c *Client) giveUp(ctx context.Context, k *call) error {
 	}
 	if k.trouble != nil {
 		e.Status, e.Message = k.trouble.Status, k.trouble.Message
-		if c.isRemote() && !c.hasConnected.Load() && e.Status == "" && !strings.Contains(e.Message, "lookup ") {
+		if c.isRemote() && !c.hasConnected.Load() && mayBeWrongPort(k.trouble) {
 			e.Message += "; " + portHint
 		}
 	} else if e.Err != nil && !k.isUnknown {

@@ -1,8 +1,12 @@
 /* Asks for a lease in the cluster of TENURE_SOCKET, and prints the error.
  *
- *     first_day_caller NAMESPACE TTL_MS */
+ *     first_day_caller NAMESPACE TTL_MS
+ *
+ * test_first_day.py explains FILL_FILES. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "client/tenure.h"
 
@@ -20,8 +24,16 @@ int main(int argc, char **argv)
     struct tenure_client *client = NULL;
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
-    bool has_failed = tenure_client_create(&options, &client, &failure) != TENURE_ERROR_NONE ||
-                      tenure_acquire(client, &ask, &reply, &failure) != TENURE_ERROR_NONE;
+    bool has_failed = tenure_client_create(&options, &client, &failure) != TENURE_ERROR_NONE;
+    const char *fill = getenv("FILL_FILES");
+    if (!has_failed && fill != NULL && fill[0] != '\0') {
+        if (strcmp(fill, "after a try") == 0) {
+            (void)tenure_acquire(client, &ask, &reply, NULL);
+        }
+        while (dup(STDERR_FILENO) >= 0) {
+        }
+    }
+    has_failed = has_failed || tenure_acquire(client, &ask, &reply, &failure) != TENURE_ERROR_NONE;
     if (has_failed) {
         fprintf(stderr, "%s: %s\n", tenure_error_name(failure.error), failure.message);
     }

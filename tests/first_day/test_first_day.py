@@ -9,14 +9,17 @@ import dataclasses
 import os
 import pathlib
 import re
+import socketserver
+import ssl
 import subprocess
 import sys
+import threading
 import time
 import types
 
 import pytest
 
-from certificates import make_certificate
+from certificates import make_certificate, openssl
 from go_toolchain import Unusable, find_go
 from harness import Cluster, Skip, TestFailure, check, free_port, wait_until
 from http_examples import needs
@@ -42,19 +45,22 @@ CLIENTS = {
 }
 
 # Settings that work. A mistake replaces some. The names in braces are those of `stage`.
+# With "fill_files", a caller uses up its descriptors "at once", or "after a try".
 RIGHT = {"socket": "tenure://{api}?token_file={token}", "url": "https://{http}", "ca": "",
-         "token": "{folder}/app.token", "namespace": "jobs", "ttl": "30s", "ttl_ms": "30000"}
+         "token": "{folder}/app.token", "namespace": "jobs", "ttl": "30s", "ttl_ms": "30000",
+         "fill_files": ""}
 
 
 @dataclasses.dataclass
 class Mistake:
     """`cause` and `cure` are patterns. `own` has other patterns for a client, as a pair, or else
-    the reason why that client cannot make the mistake."""
+    the reason why that client cannot make the mistake. No error may match `misleading`."""
 
     settings: dict
     cause: str
     cure: str
     own: dict = dataclasses.field(default_factory=dict)
+    misleading: str = "(?!)"
 
 
 NATIVE = ("shell", "python", "go", "c")
@@ -65,6 +71,10 @@ WRITES_TOKEN = "`tenure access token"
 WRONG_PORT = (r"does not speak|Expected HTTP|certificate|no answer|not answered|closed|"
               r"lost the connection|disconnected|hang up|(?i:reset)|EOF")
 NAMES_SOCKET = r"(?i)(start|check that) tenured.*(TENURE_SOCKET|path)"
+OTHER_CAUSES = (r"another cluster|lacks the root|its token file|access token|--listen|stale|"
+                r"start tenured")
+NO_FILES = r"(?i)open files|EMFILE"
+NO_FILLING = {"shell": "it opens few files"}
 
 MISTAKES = {
     "no scheme": Mistake(
@@ -122,6 +132,22 @@ MISTAKES = {
     "a wrong CA": Mistake(
         {"socket": "tenure://{api}?token_file={token}&ca_file={other_ca}", "ca": "{other_ca}"},
         r"certificate", "ca_file", {"node": ("certificate", "option ca")}),
+    "an expired certificate": Mistake(
+        {"socket": "tenure://{expired}?token_file={token}&ca_file={folder}/expired.crt",
+         "url": "https://{expired}", "ca": "{folder}/expired.crt"},
+        r"certificate has expired", "", misleading=OTHER_CAUSES),
+    "a certificate of another name": Mistake(
+        {"socket": "tenure://{misnamed}?token_file={token}&ca_file={other_ca}",
+         "url": "https://{misnamed}", "ca": "{other_ca}"},
+        r"mismatch|does not match|IP SANs", "", misleading=OTHER_CAUSES),
+    "no descriptor for the token file": Mistake(
+        {"fill_files": "at once"}, NO_FILES, "", NO_FILLING, OTHER_CAUSES),
+    "no descriptor for the socket": Mistake(
+        {"socket": "{folder}/mounted.sock", "fill_files": "at once"}, NO_FILES, "",
+        {**NO_FILLING, **NO_SOCKET}, OTHER_CAUSES),
+    "no descriptor for the port": Mistake(
+        {"socket": "tenure://{closed}?token_file={token}", "url": "https://{closed}",
+         "fill_files": "after a try"}, NO_FILES, "", NO_FILLING, OTHER_CAUSES),
     "a namespace without rights": Mistake(
         {"namespace": "billing"}, "lacks the role lock in namespace billing",
         "tenure access grant"),
@@ -155,6 +181,33 @@ class DistantPort(Proxy):
         super()._send(end, data)
 
 
+@contextlib.contextmanager
+def tls_port(certificate: str, key: str):
+    """Yields a port that makes handshakes, and nothing else."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+
+    def shake_hands(connection, *_):
+        with contextlib.suppress(OSError), context.wrap_socket(connection, True) as secured:
+            secured.recv(1)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), shake_hands) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
+
+
+def make_expired_certificate(cluster: Cluster) -> tuple[str, str]:
+    """It is valid only in the second in which it is made."""
+    valid, key = make_certificate(cluster, "valid")
+    expired = f"{cluster.folder}/expired.crt"
+    openssl("x509", "-in", valid, "-signkey", key, "-days", "0", "-out", expired)
+    time.sleep(1)
+    return expired, key
+
+
 def build_go(source, program, target="."):
     try:
         go = find_go(source)
@@ -182,7 +235,10 @@ def stage():
     public.prefix = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
     (folder / "secret").touch(0o600)
     (folder / "secret").write_text(os.urandom(16).hex())
+    other_ca, other_key = make_certificate(cluster, "other")
     with (cluster,
+          tls_port(*make_expired_certificate(cluster)) as expired_port,
+          tls_port(other_ca, other_key) as misnamed_port,
           contextlib.closing(DistantPort(new.api_port)) as distant_api,
           contextlib.closing(DistantPort(new_http_port)) as distant_http):
         cluster.start([node])
@@ -209,7 +265,8 @@ def stage():
                "distant_api": f"127.0.0.1:{distant_api.port}",
                "distant_http": f"127.0.0.1:{distant_http.port}",
                "public_http": f"127.0.0.2:{http_port}", "public_pid": public.process.pid,
-               "other_ca": make_certificate(cluster, "other")[0]}
+               "other_ca": other_ca, "expired": f"localhost:{expired_port}",
+               "misnamed": f"127.0.0.1:{misnamed_port}"}
 
 
 def play(client, settings, places):
@@ -221,9 +278,12 @@ def play(client, settings, places):
     if client == "node" and places["public_http"] in values["url"]:
         prefix = ["nsenter", f"--target={places['public_pid']}", "--user", "--net",
                   "--preserve-credentials"]
+    if values["fill_files"]:
+        prefix = ["prlimit", "--nofile=256"]
     done = subprocess.run([*prefix, *(word.format(**values) for word in CLIENTS[client])],
-                          env=environment(values["socket"]), cwd=places["folder"], text=True,
-                          capture_output=True, timeout=HANG_S, check=False)
+                          env={**environment(values["socket"]), "FILL_FILES": values["fill_files"]},
+                          cwd=places["folder"], text=True, capture_output=True, timeout=HANG_S,
+                          check=False)
     return done.returncode, " ".join(done.stderr.split())
 
 
@@ -232,7 +292,7 @@ def play(client, settings, places):
 @pytest.mark.own_core
 @pytest.mark.timeout(300)  # Without a cache, Go compiles its standard library.
 def case_first_day_mistakes():
-    needs("node", "ip", "nsenter", "setpriv", "unshare")
+    needs("node", "ip", "nsenter", "prlimit", "setpriv", "unshare")
     cells = {}
     for name, mistake in MISTAKES.items():
         check(mistake.own.keys() <= CLIENTS.keys(), f"{name} names an unknown client")
@@ -254,6 +314,7 @@ def case_first_day_mistakes():
             faults = [fault for fault, is_right in (
                 ("no failure", code > 0), ("no cause", re.search(cause, said)),
                 ("no cure", re.search(cure, said)),
+                ("misleads", not re.search(MISTAKES[name].misleading, said)),
                 ("shows a secret", not any(secret in said for secret in secrets))) if not is_right]
             if faults:
                 failures.append(f"{name}, {client}: {', '.join(faults)}")

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { getEventListeners, once } from "node:events";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
+import net from "node:net";
 import { basename, dirname } from "node:path";
 import { text } from "node:stream/consumers";
 import timers from "node:timers";
@@ -324,9 +325,12 @@ await {
   },
 
   async variable() {
+    for (process.env.TENURE_NAMESPACE of ["", "default"]) connect();
     process.env.TENURE_NAMESPACE = "billing";
+    assert.throws(connect, { name: "TypeError", message: /namespace to "default".* to "billing"/ });
     await connect({ namespace: "default" }).hold("report", () => {});
     assert.deepEqual(warnings, []);
+    process.env.TENURE_TOKEN = "7"; // as under `tenure hold`
     await times(2, () => connect().hold("report", () => {}));
     assert.equal(warnings.length, 1);
     assert.match(warnings[0], /TENURE_NAMESPACE=billing/);
@@ -408,6 +412,20 @@ await {
     for (const length of [3, 7, 70, 100]) {
       await tenure.hold("job", () => writeFileSync(copy, whole.subarray(0, length)), { waitMs: 0 });
     }
+  },
+
+  // The port first hangs up, and is silent once the token file has been corrected.
+  async corrected_token() {
+    const copy = `${tokenFile}.copy`, quit = new AbortController();
+    const port = net.createServer((peer) => (quit.signal.aborted ? peer.unref() : peer.end()));
+    await once(port.listen(0, "127.0.0.1").unref(), "listening");
+    writeFileSync(copy, "");
+    const tenure = connect({ urls: [`https://127.0.0.1:${port.address().port}`], tokenFile: copy,
+      onError: (error) => quit.abort(error) });
+    await assert.rejects(tenure.holder("job", quit), /does not begin with an access token/);
+    writeFileSync(copy, readFileSync(tokenFile));
+    await assert.rejects(tenure.hold("job", assert.fail, { waitMs: 0 }),
+      ({ name, message }) => name === "Unavailable" && !message.includes("token"));
   },
 
   // The first call begins before the root has been written.

@@ -60,7 +60,8 @@ def case_nodejs_options(name):
 
 
 @pytest.mark.parametrize(
-    "name", ["observer_throws", "denied", "who", "gateway", "late_grant", "stale_grant", "distant"])
+    "name", ["observer_throws", "denied", "who", "gateway", "late_grant", "stale_grant", "distant",
+             "corrected_token"])
 def case_nodejs_failures(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()

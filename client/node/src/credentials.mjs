@@ -15,6 +15,7 @@ export class Credentials {
   #path; #hasOwnRoots; #secureContext;
   #content = ""; // of the token file, when its token was last complete
   #roots = ""; // those of the token file that are in #secureContext
+  version = 0; // grows when the token file changes
 
   /** @param {Options["tokenFile"]} tokenFile @param {Options["ca"]} ca */
   constructor(tokenFile, ca) {
@@ -53,7 +54,10 @@ export class Credentials {
     try {
       const content = readFileSync(this.#path, "utf8").trim();
       const isPartial = "tenure_".startsWith(content) || /^tenure_[\da-f]{1,63}$/i.test(content);
-      if (!isPartial) this.#content = content;
+      if (!isPartial && content !== this.#content) {
+        this.#content = content;
+        this.version++;
+      }
       return undefined;
     } catch (error) {
       return error;

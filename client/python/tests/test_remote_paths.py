@@ -11,12 +11,13 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from harness import Cluster
 from keeper_bed import WAIT_S, wait_for
-from tenure import Client, UnavailableError, aio
+from tenure import Client, DeniedError, UnavailableError, aio
 from tenure._internal.rpc.borrowers import Borrowers
 from tenure._internal.rpc.dial import Dial
 from tenure._internal.rpc.nodes import Nodes
@@ -225,6 +226,32 @@ def test_a_silent_login_at_a_socket_does_not_hide_an_earlier_refusal(served, fak
     fake.on_request = refuse_once
     with pytest.raises(UnavailableError, match="no answer to hello; earlier: .*no_leader"):
         Client(url_of(served, fake.path), deadline_ms=2000).hello()
+
+
+@pytest.mark.parametrize("fault", ["token", "root"])
+def test_a_corrected_token_file_is_not_blamed(served, link, tmp_path, fault):
+    port, file, right = link(), tmp_path / "token", Path(served.token).read_text()
+    token = right.split()[0]
+    file.write_text(right.replace(token, "tenure_" + 64 * "0") if fault == "token" else token)
+    client = Client("tenure://%s:%d?token_file=%s" % (*port.place, file))
+    with pytest.raises(DeniedError):
+        client.hello()
+    file.write_text(right)
+    port.is_silent = True
+    with pytest.raises(UnavailableError, match="no answer") as raised:
+        client.hello(deadline_ms=200)
+    assert "denied" not in str(raised.value).lower() and ", earlier:" not in str(raised.value)
+
+
+def test_a_token_file_that_has_appeared_is_not_blamed_at_a_socket(served, fake, tmp_path):
+    fake.on_request = lambda *_: True
+    client = Client(f"tenure://{fake.path}?token_file={tmp_path}/token")
+    with pytest.raises(ValueError, match="token_file"):
+        client.hello()
+    (tmp_path / "token").write_text(Path(served.token).read_text())
+    with pytest.raises(UnavailableError, match="no answer to hello") as raised:
+        client.hello(deadline_ms=200)
+    assert "token" not in str(raised.value)
 
 
 def test_the_callers_of_a_client_share_one_search(served, link):

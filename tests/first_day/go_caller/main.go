@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"strconv"
+	"syscall"
 	"time"
 
 	"tenure.invalid/tenure"
@@ -23,6 +24,17 @@ func main() {
 	client, err := tenure.New(tenure.Config{Namespace: os.Args[1]})
 	if err != nil {
 		log.Fatal(err)
+	}
+	if os.Getenv("FILL_FILES") == "after a try" {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second/2)
+		client.TryLock(ctx, "go", tenure.Options{TTL: ttl})
+		cancel()
+	}
+	if os.Getenv("FILL_FILES") != "" {
+		time.Sleep(time.Millisecond) // The runtime opens its own descriptors for the first timer.
+		for err == nil {
+			_, err = syscall.Dup(2)
+		}
 	}
 	lock, err := client.TryLock(context.Background(), "go", tenure.Options{TTL: ttl})
 	if err != nil {
