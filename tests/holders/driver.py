@@ -59,7 +59,8 @@ class Driver:
         if kind == "keeper":
             return await self.keep(name, key, **times)
         lock = {
-            "lock": lambda: client.lock(key, **options),
+            "default": lambda: client.lock(key, **options),
+            "lock": lambda: client.lock(key, fair=False, **options),
             "fair": lambda: client.lock(key, fair=True, **options),
             "semaphore": lambda: client.semaphore(key, limit=limit, **options),
             "quota": lambda: client.lock(name, permits=permits, **options),
