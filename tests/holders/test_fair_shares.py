@@ -16,8 +16,14 @@ from holders_bed import HANG_S, tree_under_test
 
 KEY = "turns"
 # `tenure hold` as a driver for one contender. Its command reads the order `end`.
-HOLD = ('while read _ id _ key _; do '
-        '"$0" hold "$key" --socket "$1" -- sh -c "echo in $id; read _" && echo out $id; done')
+HOLD = """
+trap 'kill $!; wait; exit' TERM
+exec 3<&0
+while read _ id _ key _; do
+    "$0" hold "$key" --socket "$1" -- sh -c "echo in $id; read _" <&3 &
+    wait $! && echo out $id
+done
+"""
 
 # Each place is a client, its node (0 leads), and whether it uses the network port.
 Place = tuple[str, int, bool]
