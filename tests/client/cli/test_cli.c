@@ -13,8 +13,8 @@
 #include "tests/client/fake_node.h"
 #include "tests/unit.h"
 
-#define ARGS_MAX         16u
-#define OUTPUT_LEN_MAX   65536u
+#define ARGS_MAX       16u
+#define OUTPUT_LEN_MAX 65536u
 #define TEXT(literal)                                                                              \
     {                                                                                              \
         .base = (const uint8_t *)(literal), .len = sizeof(literal) - 1                             \
@@ -978,25 +978,26 @@ UNIT_WITH(test_cli__a_snapshot_is_saved_whole_or_not_at_all, set_up, tear_down)
             .data = TEXT(text)                                                                     \
         }                                                                                          \
     }
-    const struct fake_step whole[] = {PART("abcd"), PART("ef")};
+    const struct fake_step count = {.kind = FAKE_STEP_ANSWER}; /* the check for a quorum */
+    const struct fake_step whole[] = {count, PART("abcd"), PART("ef")};
     const struct fake_step lost[] = {
-        PART("1234"), {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_INVALID}}};
-    const struct fake_step endless[] = {PART("1234"), PART("")};
+        count, PART("1234"), {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_INVALID}}};
+    const struct fake_step endless[] = {count, PART("1234"), PART("")};
 #undef PART
     char folder[64];
     char path[96];
     fake_folder_make(folder, sizeof folder);
     (void)snprintf(path, sizeof path, "%s/snapshot", folder);
-    fake_node_script(fixture->node, whole, 2);
+    fake_node_script(fixture->node, whole, 3);
     struct ran *ran = RUN(fixture, "snapshot", "save", path);
     assert_int_equal(ran->code, 0);
     assert_non_null(strstr(ran->out, " bytes=6 index=9\n"));
     assert_int_equal(fake_node_seen(fixture->node).method, PROTO_METHOD_SNAPSHOT);
     expect_file(path, "abcdef");
 
-    fake_node_script(fixture->node, lost, 2);
+    fake_node_script(fixture->node, lost, 3);
     assert_int_equal(RUN(fixture, "snapshot", "save", path)->code, 2);
-    fake_node_script(fixture->node, endless, 2);
+    fake_node_script(fixture->node, endless, 3);
     assert_int_equal(RUN(fixture, "snapshot", "save", path)->code, 8);
     expect_file(path, "abcdef");
     assert_int_equal(files_in(folder), 1);
