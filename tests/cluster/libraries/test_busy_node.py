@@ -112,8 +112,6 @@ def case_hold_backs_off_at_full_port() -> None:
         refused = metric(node, "network_connections_refused_total")
         print(f"    {refused} refusals")
         check("too many connections" in hold.stderr, f"the reason is missing: {hold.stderr}")
-        if refused > 28:
-            pytest.xfail("the C library backs off for a claim, but not for an acquire")
         check(0 < refused <= 28, f"{refused} refusals")
 
 
