@@ -79,9 +79,9 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 	if ignored := os.Getenv("TENURE_NAMESPACE"); config.Namespace == "" && ignored != "" && ignored != "default" {
-		if os.Getenv("TENURE_TOKEN") == "" { // not under `tenure hold`
+		if os.Getenv("TENURE_NAMESPACE_OPTION") != ignored { // not set by `tenure hold --namespace`
 			return nil, errorf(ErrInvalid, `TENURE_NAMESPACE is %[1]q, which only the command line obeys; set Config.Namespace `+
-				`to "default" to keep this program's leases where they are, or to %[1]q once all its old copies have stopped`, ignored)
+				`to %[1]q to share its locks, once all old copies of this program have stopped, or to "default" to keep its leases apart`, ignored)
 		}
 		config.Logger.Warn(`tenure: this client ignores TENURE_NAMESPACE and uses the namespace "default"; set Config.Namespace`,
 			"TENURE_NAMESPACE", ignored)

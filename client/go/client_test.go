@@ -13,10 +13,10 @@ import (
 )
 
 func TestNamespaceVariableIsNotIgnored(t *testing.T) {
-	t.Setenv("TENURE_TOKEN", "")
+	t.Setenv("TENURE_TOKEN", "7") // as under a `tenure hold` that has inherited the variable
 	t.Setenv("TENURE_NAMESPACE", "billing")
 	_, err := tenure.New(tenure.Config{})
-	if !errors.Is(err, tenure.ErrInvalid) || !strings.Contains(err.Error(), `set Config.Namespace to "default"`) {
+	if !errors.Is(err, tenure.ErrInvalid) || !strings.Contains(err.Error(), `set Config.Namespace to "billing"`) {
 		t.Errorf("New returned %v", err)
 	}
 	tenuretest.NewClient(t, "unused.sock")
@@ -29,7 +29,7 @@ func TestNamespaceVariableIsNotIgnored(t *testing.T) {
 }
 
 func TestNamespaceVariableUnderHoldIsOnlyReported(t *testing.T) {
-	t.Setenv("TENURE_TOKEN", "7")
+	t.Setenv("TENURE_NAMESPACE_OPTION", "billing")
 	for _, row := range []struct {
 		variable, namespace string
 		warnings            int

@@ -327,10 +327,10 @@ await {
   async variable() {
     for (process.env.TENURE_NAMESPACE of ["", "default"]) connect();
     process.env.TENURE_NAMESPACE = "billing";
-    assert.throws(connect, { name: "TypeError", message: /namespace to "default".* to "billing"/ });
+    assert.throws(connect, { name: "TypeError", message: /namespace to "billing".* to "default"/ });
     await connect({ namespace: "default" }).hold("report", () => {});
     assert.deepEqual(warnings, []);
-    process.env.TENURE_TOKEN = "7"; // as under `tenure hold`
+    process.env.TENURE_NAMESPACE_OPTION = "billing"; // as under `tenure hold --namespace`
     await times(2, () => connect().hold("report", () => {}));
     assert.equal(warnings.length, 1);
     assert.match(warnings[0], /TENURE_NAMESPACE=billing/);

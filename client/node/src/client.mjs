@@ -48,10 +48,10 @@ export class Tenure {
     warnOfOptions("new Tenure", unknown);
     const named = process.env.TENURE_NAMESPACE || "default";
     if (!namespace && named !== "default") {
-      if (!process.env.TENURE_TOKEN) { // not under `tenure hold`, which sets the variable itself
+      if (process.env.TENURE_NAMESPACE_OPTION !== named) { // not set by `tenure hold --namespace`
         throw invalid(TypeError, `TENURE_NAMESPACE is "${named}", which only the command line ` +
-          `obeys; set the option namespace to "default" to keep this program's leases where ` +
-          `they are, or to "${named}" once all its old copies have stopped`);
+          `obeys; set the option namespace to "${named}" to share its locks, once all old ` +
+          `copies of this program have stopped, or to "default" to keep its leases apart`);
       }
       warnOnce(`this client ignores TENURE_NAMESPACE=${named} and uses ` +
         'the namespace "default"; set the option namespace');

@@ -1,4 +1,4 @@
-"""A library refuses a TENURE_NAMESPACE that it would ignore, except under `tenure hold`."""
+"""A library refuses a TENURE_NAMESPACE that it would ignore, unless `hold --namespace` set it."""
 
 import os
 import subprocess
@@ -25,12 +25,11 @@ OPENERS = [
 @pytest.fixture(autouse=True)
 def billing(monkeypatch):
     monkeypatch.setenv("TENURE_NAMESPACE", "billing")
-    monkeypatch.delenv("TENURE_TOKEN", raising=False)
 
 
 @pytest.mark.parametrize(("opener", "default"), OPENERS)
 def test_another_namespace_is_refused_with_the_cure(opener, default):
-    with pytest.raises(InvalidError, match=f"pass namespace='{default}'.* namespace='billing'"):
+    with pytest.raises(InvalidError, match=f"pass namespace='billing'.* namespace='{default}'"):
         opener()
 
 
@@ -60,3 +59,17 @@ def test_a_job_under_hold_is_warned_once(monkeypatch):
         )
     assert done.stdout == "default\n"
     assert done.stderr.count("TENURE_NAMESPACE") == 1
+
+
+def test_a_job_under_hold_is_refused_the_namespace_of_its_environment():
+    build = os.environ["TENURE_BUILD"]
+    with RealNode(f"{build}/tenured") as node:
+        done = subprocess.run(
+            [f"{build}/tenure", "hold", "job", "--socket", node.socket_path, "--",
+             sys.executable, "-c", "import tenure; tenure.Client()"],
+            cwd=Path(tenure.__file__).parents[1],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+    assert done.returncode == 1 and "pass namespace='billing'" in done.stderr

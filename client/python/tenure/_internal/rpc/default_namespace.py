@@ -2,7 +2,7 @@
 
 The command line obeys TENURE_NAMESPACE. A library that ignored it would give a key two holders, one
 in each namespace. So would one that obeyed it, while older copies of its program run. So the
-library refuses to start. Under `tenure hold`, which sets the variable itself, it only warns.
+library refuses to start. It only warns if `tenure hold --namespace` has set the variable.
 """
 
 import functools
@@ -29,11 +29,11 @@ def or_default(namespace: str) -> str:
     default = str(namespace)
     named = os.environ.get("TENURE_NAMESPACE") or default
     if named != default:
-        if not os.environ.get("TENURE_TOKEN"):
+        if os.environ.get("TENURE_NAMESPACE_OPTION") != named:
             raise InvalidError(
                 f"TENURE_NAMESPACE is {named!r}, which only the command line obeys; pass "
-                f"namespace={default!r} to keep this program's leases where they are, or "
-                f"namespace={named!r} once all its old copies have stopped",
+                f"namespace={named!r} to share its locks, once all old copies of this program have "
+                f"stopped, or namespace={default!r} to keep this program's leases apart",
                 field="namespace",
             )
         _warn_once(named, default)
