@@ -89,19 +89,21 @@ def mail_of(*jobs):
     return "".join(job.communicate(timeout=60)[0] for job in jobs)
 
 
-def case_recipes_cron_time_limit():
-    """The recipe's time limit, with shorter times, ends a script that traps SIGTERM and hangs."""
-    limit = re.search(r"`(-- timeout .*?)`", pathlib.Path(ROOT, PAGE).read_text("utf-8"))[1]
+@pytest.mark.parametrize("first_line", ["trap 'echo asked' TERM", "timeout 20 \\"],
+                         ids=["trap", "timeout"])
+def case_recipes_cron_time_limit(first_line):
+    """The recipe's time limit, with shorter times, ends all of a hanging job before the next."""
+    limit = re.search(r"`(timeout .*?)` before", pathlib.Path(ROOT, PAGE).read_text("utf-8"))[1]
     limit = re.sub(r"\b1[hm]\b", "1s", limit)
     with Cluster(1) as cluster, temporary_folder() as home:
         script = pathlib.Path(home, "sync.sh")
-        script.write_text("#!/bin/sh\ntrap 'echo asked' TERM\n"
-                          "for _ in $(seq 100); do sleep 0.1; done\necho survived\n")
+        script.write_text(f"#!/bin/sh\n{first_line}\n"
+                          "sh -c 'trap : TERM; for _ in $(seq 200); do echo on; sleep 0.1; done'\n")
         script.chmod(0o755)
-        hold = "tenure hold sync --wait 0s --quiet"
-        both = f"{hold} {limit}; {hold} -- echo next"
-        mail = mail_of(start_as_cron(both, cluster.nodes[0], home))
-        check("survived" not in mail and mail.endswith("next\n"), f"cron would mail: {mail}")
+        both = (f"{limit} tenure hold sync --ttl 3s --wait 0s --quiet -- ./sync.sh; "
+                "tenure hold sync --quiet -- sh -c 'echo next; sleep 0.5'")
+        mail = mail_of(start_as_cron(both, cluster.nodes[0], home)).splitlines()
+        check(0 < mail.count("on") < 200 and "on" not in mail[mail.index("next"):], f"{mail}")
 
 
 def case_recipes_cron():
