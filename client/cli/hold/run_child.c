@@ -214,6 +214,13 @@ static void pass_signal(struct child_run *run, int number)
     }
 }
 
+/* By convention, `timeout` exits with 124, and a shell with 128 plus the signal that it trapped. */
+static bool was_stopped(int status)
+{
+    int code = WEXITSTATUS(status);
+    return WIFSIGNALED(status) || code == 124 || (code > 128 && code < 128 + NSIG);
+}
+
 /* Handles every child that has exited or stopped, including the command's orphans. */
 static void collect(struct child_run *run)
 {
@@ -222,7 +229,7 @@ static void collect(struct child_run *run)
     while ((pid = child_reap(&run->child, &status)) > 0) {
         if (pid == run->child.pid) {
             run->rest_ns = tenure_now_ns() + ahead_ns_of(run->plan->ttl_ms);
-            if (run->stop_signal == 0 && WIFSIGNALED(status)) { /* as by ^C, which bypasses us */
+            if (run->stop_signal == 0 && was_stopped(status)) { /* as by ^C, which bypasses us */
                 run->stop_signal = SIGTERM;
             }
         } else if (pid == run->watchdog.pid) {

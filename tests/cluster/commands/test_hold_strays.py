@@ -69,6 +69,16 @@ def case_strays_end_after_signal(script: str) -> None:
         check_next_holder_is_alone(cluster, pid)
 
 
+@pytest.mark.parametrize("code", [124, 143])
+def case_strays_end_after_exit_for_a_signal(code: int) -> None:
+    """The signal has bypassed `hold`, as from a `timeout` around the script."""
+    with Cluster(1) as cluster, \
+            hold(cluster, f"trap 'exit {code}' TERM; timeout 100 {SLEEPER} & wait") as held, \
+            process_of(held.line()) as pid:
+        os.kill(next(one for one in held.children() if name_of(one) == "bash"), signal.SIGTERM)
+        check_next_holder_is_alone(cluster, pid)
+
+
 @pytest.mark.parametrize("fault", ["killed", "stopped", "asked_then_killed", "watchdog", "crash"])
 def case_strays_end_after_fault(fault: str) -> None:
     with Cluster(1) as cluster, hold(cluster, SCRIPTS["timeout"]) as held, \
