@@ -87,6 +87,19 @@ def case_second_claim_under_hold(verb: str) -> None:
         check(lines == ["job"], f"simultaneous claims ran {lines}")
 
 
+def case_refused_claim_under_hold_changes_nothing() -> None:
+    """Both claims find the key held by another owner, and wait."""
+    with one_node() as queues, queues.node.api() as api:
+        lines = script_under(queues, """
+            t claim k --owner other --ttl 1500ms >/dev/null
+            t claim k --ttl 1h --wait 20s & sleep 0.5
+            t claim k --ttl 1m --wait 2s; wait
+            """)
+        lease = api.owner_of("k")
+        granted = [line for line in lines if "GRANTED" in line]
+        check(len(granted) == 1 and f" token={lease['token']} " in granted[0], (lines, lease))
+
+
 def case_claims_under_hold_keep_their_owner() -> None:
     with one_node() as queues:
         for script, words, outcomes in (
