@@ -6,6 +6,7 @@ import pytest
 
 from fleet_bed import RECONCILE_MS, Fleet
 from sandbox_bed import ID, PAIR, warm
+from tenure import State, aio
 from tenure.sandbox import EndReason, MemoryBackend, Spec
 
 
@@ -94,6 +95,47 @@ async def test_a_turn_is_not_protected_after_a_stop_during_its_lapse(world, flee
     await world.at(2 * RECONCILE_MS)
     assert await fleet.turns() == 1
     assert turn.is_protected() == (ID in fleet.backend.instances) == (not is_stopped)
+
+
+@pytest.mark.parametrize("take_ms", [0, 1000], ids=["under_the_marker", "after_the_stop"])
+@pytest.mark.parametrize("is_known", [True, False], ids=["known", "unknown"])
+async def test_a_turn_that_begins_during_a_peers_stop_gets_a_new_sandbox(
+    fleet, monkeypatch, is_known, take_ms
+):
+    """The sandbox is healthy until its stop ends, so a check before the take would pass."""
+    async def late_take(*arguments, **options):
+        await asyncio.sleep(take_ms / 1000)
+        return await take(*arguments, **options)
+
+    pool, other, take = await fleet.pool(), await fleet.pool(), aio.Keeper.take
+    if is_known:
+        await warm(pool)
+    old = (await warm(other)).instance
+    fleet.backend.before["stop"] = lambda _: asyncio.sleep(0.5)
+    shutdown = asyncio.create_task(other.shutdown(stop=True))
+    await asyncio.sleep(0.1)
+    assert (await fleet.peer.owner(ID)).state is State.DEL and fleet.backend.instances[ID] == old
+    monkeypatch.setattr(aio.Keeper, "take", late_take)
+    turn = await pool.acquire(*PAIR)
+    await shutdown
+    assert turn.is_protected() and turn.instance == fleet.backend.instances.get(ID) != old
+
+
+async def test_a_peer_cannot_stop_a_sandbox_between_a_turns_health_check_and_its_take(fleet):
+    """The peer takes the lease while the check's answer is on its way, so a second take follows."""
+    async def find_before_a_shutdown(sandbox_id):
+        del fleet.backend.find
+        found = await fleet.backend.find(sandbox_id)
+        await warm(other)
+        await other.shutdown(stop=True)
+        assert await fleet.owner() is None
+        return found
+
+    pool, other = await fleet.pool(), await fleet.pool()
+    old = (await warm(pool)).instance
+    fleet.backend.find = find_before_a_shutdown
+    turn = await pool.acquire(*PAIR)
+    assert turn.holds() and turn.instance == fleet.backend.instances.get(ID) == old
 
 
 async def test_a_create_that_loses_to_another_specification_replaces_the_winner(fleet):
