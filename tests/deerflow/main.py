@@ -94,6 +94,9 @@ def parse_arguments() -> argparse.Namespace:
         raise Unusable("--port goes with neither --redis nor the suite extra")
     if "gateways" in (options.suite or ()) and (options.port or options.kill_leader):
         raise Unusable("the suite gateways runs its own nodes: drop --port and --kill-leader")
+    if not options.suite:
+        options.suite = (SUITES_OVER_REDIS if options.redis else
+                         SUITES_UNDER_KILLS if options.kill_leader or options.port else SUITES)
     return options
 
 
@@ -117,6 +120,14 @@ def find_python(checkout: pathlib.Path, given: str | None) -> str:
     raise Unusable(f"{lacks}. Make DeerFlow's environment, and add the plugin's one dependency:\n"
                    f"    cd {checkout}/backend\n"
                    "    uv sync --locked --extra redis --extra postgres && uv pip install msgpack")
+
+
+def check_python_for_gateways(python: str) -> None:
+    program = "import sys; sys.exit(sys.version_info < (3, 12, 3))"
+    if subprocess.call([python, "-I", "-c", program]):
+        raise Unusable(f"the suite gateways needs Python 3.12.3 or later, and {python} is older. "
+                       "There DeerFlow cannot start its teardown thread at exit, and leaves its "
+                       "sandboxes running")
 
 
 # --- Running --------------------------------------------------------------------------------------
@@ -273,11 +284,9 @@ class Runner:
 
 def run_suites(options: argparse.Namespace, runner: Runner,
                killer: LeaderKiller | None) -> list[Counts]:
-    suites = options.suite or (SUITES_OVER_REDIS if options.redis else
-                               SUITES_UNDER_KILLS if killer or options.port else SUITES)
     results = []
     for _ in range(options.repeat):
-        for suite in suites:
+        for suite in options.suite:
             before = killer.kills if killer else 0
             counts = runner.run(suite)
             if killer:
@@ -304,6 +313,8 @@ def main() -> int:
     options = parse_arguments()
     tree, options.work = pathlib.Path(options.checkout).resolve(), options.work.resolve()
     python, commit = find_python(tree, options.python), commit_of(tree)
+    if "gateways" in options.suite:
+        check_python_for_gateways(python)
     options.work.mkdir(parents=True, exist_ok=True)
     os.environ["TENURE_BUILD"] = subprocess.run(
         [str(ROOT / "tests" / "ensure-built")], stdout=subprocess.PIPE, text=True,
