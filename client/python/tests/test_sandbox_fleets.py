@@ -185,7 +185,7 @@ async def test_a_table_without_room_for_the_record_loses_no_sandbox(world, fleet
     world.node._limits = Limits(leases_max=1)
     world.node.restore()
     await world.at(ADOPTION_MS)
-    assert [one.id for one in await pool._acquirer._backend.list()] == [ID]
+    assert [one.id for one in await pool._acquirer._pool.backend.list()] == [ID]
 
 
 @pytest.mark.parametrize("name, is_kept", [(None, False), ("production", True)])

@@ -123,7 +123,7 @@ async def test_waiters_are_served_in_order_and_a_user_at_her_limit_holds_up_nobo
 async def test_waiters_share_their_searches_for_a_warm_sandbox(bed):
     pool, searches = bed.pool(fleet_capacity=1), []
     await pool.acquire(*PAIR)
-    evictor = pool._acquirer._evictor
+    evictor = pool._acquirer._pool.evictor
     search = evictor._search
     evictor._search = lambda key: searches.append(key) or search(key)
     assert not any(await asyncio.gather(*(evictor.evict("quota/fleet", 0) for _ in range(20))))

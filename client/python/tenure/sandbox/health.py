@@ -76,7 +76,7 @@ class HealthChecker:
         if len(others) == 1:
             found = await self.find(others[0].instance.id, CHECK_TIMEOUT_MS)
             if found is None or found.health is Health.DEAD or found.url != url:
-                others[0].is_verified = False
+                others[0].distrust()
                 await asyncio.gather(*(one.release() for one in others[0].turns if one.url == url))
 
     async def record_ready(self, entry: Entry) -> None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import logging
 from typing import Iterable
 
@@ -28,6 +29,44 @@ from tenure.sandbox.turn import has_turns_elsewhere
 SLOT_PREFIX = "slot/"
 FLEET_KEY = "quota/fleet"
 _log = logging.getLogger("tenure.sandbox")
+
+
+class _State(enum.Enum):
+    TAKEN = enum.auto()  # a sandbox may count on it, or the acquire has none
+    ASKED = enum.auto()  # the request is sent, and its answer may be lost
+    EMPTY = enum.auto()  # no sandbox counts on it
+    FILLING = enum.auto()  # it was empty when the acquire's create began
+
+
+class Slot:
+    """What one acquire knows of its slot. An acquire that fails frees it only if it is unused."""
+
+    _state = _State.TAKEN
+
+    @property
+    def is_unused(self) -> bool:
+        return self._state in (_State.ASKED, _State.EMPTY)
+
+    def note_predecessor_gone(self, has_successor: bool) -> None:
+        self._state = _State.TAKEN if has_successor else _State.EMPTY
+
+    def ask(self) -> None:
+        self._state = _State.EMPTY if self.is_unused else _State.ASKED
+
+    def note_granted(self, is_new: bool) -> None:
+        """A slot that existed already may be that of an earlier create that is still under way."""
+        if self._state is _State.ASKED:
+            self._state = _State.EMPTY if is_new else _State.TAKEN
+
+    def begin_create(self) -> None:
+        self._state = _State.FILLING if self.is_unused else _State.TAKEN
+
+    def note_nothing_created(self) -> None:
+        if self._state is _State.FILLING:
+            self._state = _State.EMPTY
+
+    def leave_alone(self) -> None:
+        self._state = _State.TAKEN
 
 
 class Quota:

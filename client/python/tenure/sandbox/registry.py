@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import itertools
 import logging
 from collections import OrderedDict
@@ -29,41 +30,51 @@ _T = TypeVar("_T")
 _log = logging.getLogger("tenure.sandbox")
 
 
+class Custody(enum.Enum):
+    """Why this gateway answers for a sandbox."""
+
+    USED = enum.auto()  # an acquire or an eviction has found it
+    ADOPTED = enum.auto()  # it has had no turn here since
+    CLAIM_DUE = enum.auto()  # a turn ended here without the lease, whose owner may rely on us
+
+
 @dataclass(eq=False)
 class Entry:
-    """One incarnation that this gateway answers for.
+    """One incarnation that this gateway answers for. Only its own methods change its state.
 
     Attributes:
         is_verified: it was found fit for use, and the lease has been ours ever since.
-        has_open_take: a take of its lease got no grant, so a later ``held_before`` proves nothing.
         may_be_stopped: its lease has had a break since the backend last showed it. So if it is
             gone, another gateway may have stopped it. Also set if this pool has reported its end.
         garbage_reason: why it will not be used again, and so need not wait for the idle timeout.
-        is_orphan: it was adopted, and has had no turn here since.
-        is_claim_due: a turn ended here while the lease was not ours. Its owner may have left the
-            sandbox to that turn.
         spec_digest: of the specification that this gateway created it with.
         user: for whom this gateway has counted it; None if it has not, or does not know the user.
         urls: all that it has had here, since its turns may still use an earlier one.
     """
 
     instance: Instance
+    custody: Custody = Custody.USED
     is_verified: bool = False
-    has_open_take: bool = False
     may_be_stopped: bool = False
     garbage_reason: EndReason | None = None
-    is_orphan: bool = False
-    is_claim_due: bool = False
     spec_digest: str | None = None
     user: str | None = None
     used_ns: int = field(default_factory=now_ns)
     turns: list[AsyncSandbox] = field(default_factory=list)
     urls: set[str] = field(default_factory=set)
+    _has_open_take: bool = False
 
     @property
     def rank(self) -> int:
         """Garbage is evicted first, then orphans, and then the others."""
-        return 0 if self.garbage_reason else 1 if self.is_orphan else 2
+        return 0 if self.garbage_reason else 1 if self.custody is Custody.ADOPTED else 2
+
+    @property
+    def is_claim_due(self) -> bool:
+        return self.custody is Custody.CLAIM_DUE
+
+    def is_idle(self) -> bool:
+        return not self.turns
 
     def is_for(self, found: Instance | None) -> bool:
         return found is not None and found.incarnation == self.instance.incarnation
@@ -71,6 +82,41 @@ class Entry:
     def fits(self, spec: Spec) -> bool:
         """False if it is known to have been created with another specification."""
         return (self.instance.spec_digest or self.spec_digest) in (None, spec.digest)
+
+    def distrust(self) -> None:
+        self.is_verified = False
+
+    def excuse_end(self) -> None:
+        self.may_be_stopped = True
+
+    def note_checked(self, is_fit: bool) -> None:
+        self.is_verified, self.may_be_stopped = is_fit, not is_fit
+
+    def begin_take(self, is_held: bool) -> bool:
+        """True: an earlier take got no grant. It may have begun a new lease, so a later
+        ``held_before`` proves nothing."""
+        self.is_verified = self.is_verified and is_held
+        was_open, self._has_open_take = self._has_open_take, True
+        return was_open
+
+    def end_take(self, had_break: bool) -> None:
+        self._has_open_take = False
+        if had_break:
+            self.note_checked(is_fit=False)
+
+    def begin_turn(self, is_single_use: bool) -> None:
+        self.is_verified = True
+        self.garbage_reason = EndReason.SINGLE_USE if is_single_use else None
+        if self.custody is Custody.ADOPTED:
+            self.custody = Custody.USED
+
+    def end_turn(self, turn: AsyncSandbox, is_owned: bool) -> None:
+        self.turns.remove(turn)
+        self.custody, self.used_ns = Custody.USED if is_owned else Custody.CLAIM_DUE, now_ns()
+
+    def settle_claim(self) -> None:
+        if self.is_claim_due:
+            self.custody = Custody.USED
 
 
 @dataclass
@@ -91,8 +137,8 @@ class Registry:
     ``stuck`` has those whose stop failed, also after their adoption. ``expected`` has those whose
     create may still take effect, each with the time until which it counts towards ``capacity``.
 
-    Only its methods change ``entries`` or an entry's instance. They keep two indexes, so that the
-    cost of an acquire does not grow with the number of sandboxes.
+    Only its methods change these, ``entries`` or an entry's instance. They keep two indexes, so
+    that the cost of an acquire does not grow with the number of sandboxes.
     """
 
     def __init__(self, keeper: aio.Keeper, ends: Ends) -> None:
@@ -103,6 +149,8 @@ class Registry:
         self.abandoned: set[str] = set()
         self.stuck: set[str] = set()
         self.expected: dict[str, int] = {}
+        self.creating = 0  # acquires that have room and no entry yet
+        self.is_closed = False  # the shutdown has begun, so acquires and evictions give up
         self.queues: dict[str, Queue] = {}
         self.tasks: set[asyncio.Task[Any]] = set()
         self._loop = asyncio.get_running_loop()
@@ -176,7 +224,27 @@ class Registry:
         """Also counts the other sandboxes that have no entry but may be running."""
         self.expected = {key: end_ns for key, end_ns in self.expected.items() if end_ns > now_ns()}
         unsettled = {*self.expected, *(self.stuck & self.abandoned)} - {new_id}
-        return self.count_owned() + sum(key not in self.entries for key in unsettled)
+        return self.count_owned() + self.creating + sum(k not in self.entries for k in unsettled)
+
+    @contextlib.contextmanager
+    def keeping_place(self) -> Iterator[None]:
+        self.creating += 1
+        try:
+            yield
+        finally:
+            self.creating -= 1
+
+    def expect(self, sandbox_id: str, ttl_ms: int) -> None:
+        self.expected[sandbox_id] = now_ns() + ttl_ms * NS_PER_MS
+
+    def enter(self, instance: Instance) -> Entry:
+        """The entry of an incarnation that an acquire wants, which therefore is no garbage."""
+        entry = self.entries.get(instance.id)
+        if entry is None or not entry.is_for(instance):
+            entry = self.add(Entry(instance))
+        entry.garbage_reason = None
+        self.update(entry, instance)
+        return entry
 
     def add(self, entry: Entry) -> Entry:
         """Replaces any other entry of that id."""
@@ -227,6 +295,28 @@ class Registry:
         if self.is_current(entry):
             self.discard(entry.instance.id)
             self.abandoned.add(entry.instance.id)
+
+    def settle(self, *ids: str) -> None:
+        """For abandoned sandboxes that are gone or have an owner again."""
+        self.abandoned.difference_update(ids)
+
+    def prune_stuck(self) -> None:
+        self.stuck &= {*self.entries, *self.abandoned}
+
+    def begin_stop(self, entry: Entry) -> None:
+        self.stopping.add(entry.instance.id)
+
+    def note_stop_sent(self, sandbox_id: str) -> None:
+        self.stuck.add(sandbox_id)
+
+    def note_stop_done(self, sandbox_id: str) -> None:
+        self.stuck.discard(sandbox_id)
+
+    def end_stop(self, entry: Entry, is_lease_kept: bool) -> None:
+        entry.distrust()
+        if not (is_lease_kept or entry.turns):  # turns go on if no marker was granted
+            self.abandon(entry)
+        self.stopping.discard(entry.instance.id)
 
     async def release_unused(self, sandbox_id: str) -> None:
         """Releases the id's lease unless an entry answers for it. Call it with the id locked.
@@ -329,7 +419,5 @@ class AsyncSandbox:
         try:
             await self._closer.aclose()
         finally:
-            self._entry.turns.remove(self)
-            self._entry.is_claim_due = not self._registry.owns(self._entry)
-            self._entry.used_ns = now_ns()
+            self._entry.end_turn(self, self._registry.owns(self._entry))
             self._registry.reorder(self._entry)

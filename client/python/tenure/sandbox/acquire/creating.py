@@ -1,0 +1,116 @@
+"""The steps *create* and *wait*: starts a sandbox, and waits until it is ready."""
+
+from __future__ import annotations
+
+import logging
+
+from tenure import now_ns
+from tenure.sandbox.acquire.finding import register, take
+from tenure.sandbox.acquire.request import Request
+from tenure.sandbox.backend import Health, Instance, is_unreachable, may_take_effect
+from tenure.sandbox.ends import EndReason
+from tenure.sandbox.errors import BackendError, IdentityError, NotReadyError
+from tenure.sandbox.registry import NS_PER_MS, Entry
+
+_log = logging.getLogger("tenure.sandbox")
+
+
+async def create(request: Request, recorded: set[str]) -> Entry | None:
+    """None: try again. The lease is under a marker, the backend has gone away, or a gateway with
+    another specification was first; a second such answer is the backend's fault."""
+    pool, plan = request.pool, request.plan
+    with pool.registry.keeping_place():
+        if not pool.registry.keeper.holds(request.id) and not await _take_back(request):
+            return None
+        if (instance := await _call_backend(request)) is None:
+            return None
+    entry = request.created = register(request, instance)
+    if instance.identity is not None and not (entry.fits(plan.spec) or request.has_lost_race):
+        request.created, request.has_lost_race = None, True
+        return None
+    if instance.identity is None or not entry.fits(plan.spec):
+        raise BackendError(
+            f"{pool.backend.scope} created {request.id} without its identity or specification"
+        )
+    if instance.incarnation in recorded:
+        await pool.stopper.clear_stale_record(instance)
+    pool.registry.ends.confirm_predecessor(instance, recorded)
+    entry.spec_digest, entry.user = plan.spec.digest, plan.user
+    _log.info("created sandbox %s", request.id)
+    return entry
+
+
+async def _take_back(request: Request) -> bool:
+    """The gateway that took the lease may have created the sandbox. So an acquire that is
+    given up during this take leaves the slot alone."""
+    request.check_wanted()
+    token = await take(request)
+    if not request.is_wanted():
+        request.slot.leave_alone()
+    return token is not None
+
+
+async def _call_backend(request: Request) -> Instance | None:
+    request.check_wanted()
+    pool, plan, request.step = request.pool, request.plan, "the backend to create it"
+    request.slot.begin_create()
+    try:
+        return await pool.backend.create(
+            plan.id, plan.identity, user=plan.user, thread=plan.thread, spec=plan.spec
+        )
+    except BackendError as error:
+        if is_unknown := may_take_effect(error):
+            pool.registry.expect(request.id, pool.quota.ttl_ms)
+        try:  # it may exist all the same
+            if (partial := await pool.backend.find(request.id)) is not None:
+                request.created = register(request, partial)
+            elif not is_unknown:
+                request.slot.note_nothing_created()
+        except BackendError as second_error:
+            if is_unreachable(second_error):
+                await request.await_backend(error)
+                return None
+        await pool.planner.negotiate()  # it may have refused a contract that is outdated
+        raise
+    except IdentityError:  # another fleet has just created it
+        request.slot.note_nothing_created()
+        raise
+
+
+async def wait_ready(request: Request, entry: Entry) -> bool:
+    """False: start again, because the sandbox has changed or has been stopped."""
+    if entry.instance.health is Health.READY:
+        return True
+    pool, is_new = request.pool, entry is request.created
+    if not is_new:
+        await request.turn.end()  # acquires that only wait must not keep a hung sandbox alive
+    request.step, timeout_ms = "the sandbox to become ready", pool.config.ready_timeout_ms
+    deadline_ns = now_ns() + timeout_ms * NS_PER_MS
+    failure: BackendError | None = None
+    while entry.instance.health is Health.STARTING and now_ns() < deadline_ns:
+        await request.pause()
+        try:
+            found, failure = await pool.health.find(request.id), None
+        except BackendError as error:
+            failure = error
+            continue
+        if found is None or not entry.is_for(found):
+            if is_new and pool.registry.owns(entry):
+                request.end_reason = EndReason.VANISHED
+                raise NotReadyError(f"sandbox {request.id} exited during start-up and is gone")
+            request.check_time("it was removed while it started")
+            return False
+        pool.registry.update(entry, found)
+    health: Health = entry.instance.health
+    if health is Health.READY or (health is Health.DEAD and not is_new):
+        return is_new
+    problem = f"was not ready within {timeout_ms} ms"
+    if health is Health.DEAD:
+        problem = "exited during start-up"
+    reason = str(failure or await pool.backend.explain(entry.instance))
+    if not is_new and failure is None:
+        if await pool.stopper.try_stop(entry, EndReason.NOT_READY, Entry.is_idle):
+            _log.warning("replacing sandbox %s, which %s: %s", request.id, problem, reason)
+            return False
+    request.end_reason = EndReason.NOT_READY
+    raise NotReadyError(f"sandbox {request.id} {problem}" + (reason and f": {reason}"))

@@ -1,0 +1,101 @@
+"""The steps *take* and *find*: gets the lease, and judges the sandbox that runs under it."""
+
+from __future__ import annotations
+
+from tenure import Kind, UnknownError, now_ns
+from tenure.sandbox.acquire.request import Request
+from tenure.sandbox.backend import Health, Instance
+from tenure.sandbox.ends import EndReason
+from tenure.sandbox.errors import BackendError, IdentityError
+from tenure.sandbox.registry import Entry
+
+
+async def take(request: Request) -> int | None:
+    """Returns the token, or None during a teardown. The lease is taken and not claimed, because
+    consecutive turns of a thread land on different gateways."""
+    keeper, ttl_ms = request.pool.registry.keeper, request.pool.config.ttl_ms
+    entry = request.pool.registry.entries.get(request.id)
+    is_in_doubt = entry is not None and entry.begin_take(keeper.holds(request.id))
+    try:
+        identity = bytes.fromhex(request.plan.identity)
+        outcome = await keeper.take(request.id, ttl_ms=ttl_ms, identity=identity)
+    except UnknownError:
+        if entry is not None:
+            entry.distrust()
+        raise
+    request.was_unowned = not outcome.held_before and outcome.holder is None
+    if outcome.kind is Kind.MISMATCH:
+        raise _collision(request)
+    if not outcome.ok:
+        request.check_time("it is being stopped")
+    elif entry is not None:
+        entry.end_take(had_break=is_in_doubt or not outcome.held_before)
+    return outcome.token if outcome.ok else None
+
+
+async def find(request: Request) -> Instance | None:
+    """Also forgets an incarnation that is gone."""
+    registry, since_ns = request.pool.registry, request.budget.began_ns
+    entry, request.step = registry.entries.get(request.id), "the backend"
+    while True:
+        try:
+            found = await request.pool.health.check(request.id, since_ns)
+            break
+        except BackendError as error:
+            await request.await_backend(error)
+            since_ns = now_ns()
+    if entry is not None and not entry.is_for(found):
+        registry.note_gone(entry)
+        await registry.end_turns(entry)
+        request.slot.note_predecessor_gone(has_successor=found is not None)
+    return found
+
+
+def register(request: Request, instance: Instance) -> Entry:
+    """Makes this gateway answer for a sandbox that it has found or created."""
+    if instance.identity not in (None, request.plan.identity):
+        raise _collision(request)
+    request.slot.leave_alone()
+    return request.pool.registry.enter(instance)
+
+
+async def accept(request: Request, found: Instance, recorded: set[str]) -> Entry | None:
+    """None: the sandbox must not be handed out, and has been stopped if that was possible."""
+    pool = request.pool
+    if request.was_unowned:
+        await pool.handovers.discard(request.id)
+    entry = register(request, found)
+    if found.health is Health.DEAD:
+        if not await pool.stopper.stop(entry, EndReason.DIED):
+            request.check_time("its previous incarnation cannot be stopped")
+    elif found.incarnation in recorded:
+        # A gateway that was paused can write its record after another has begun a turn.
+        await _replace(request, entry, EndReason.UNFINISHED_STOP)
+    elif found.identity is None:
+        await _replace(request, entry, EndReason.NO_IDENTITY)
+    elif not entry.fits(request.plan.spec):
+        await _replace(request, entry, EndReason.SPEC_CHANGED)
+    else:
+        if pool.quota.is_on and entry.user is None:
+            await pool.quota.count(entry, request.plan.user)
+        return entry
+    return None
+
+
+async def _replace(request: Request, entry: Entry, reason: EndReason) -> None:
+    """Stops a sandbox that runs but must not be handed out, or waits for its turns to end."""
+    await request.turn.end()
+    request.step = "the turns on a sandbox of another specification"
+    obstacle = "it has another specification, and a turn still uses it"
+    if reason is EndReason.UNFINISHED_STOP:
+        request.step = "the turns on a sandbox whose stop was begun"
+        obstacle = "its previous incarnation cannot be stopped while a turn uses it"
+    if not await request.pool.stopper.stop(entry, reason, Entry.is_idle):
+        request.check_time(obstacle)
+        while entry.turns or await request.pool.stopper.has_turns_elsewhere(request.id):
+            request.check_time(obstacle)
+            await request.pause()
+
+
+def _collision(request: Request) -> IdentityError:
+    return IdentityError(f"sandbox {request.id} belongs to another user or thread")

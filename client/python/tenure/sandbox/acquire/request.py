@@ -1,0 +1,106 @@
+"""What the steps of one acquire share: the pool's parts, the time that is left, and the slot."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from dataclasses import dataclass, field
+from typing import Awaitable, Callable
+
+from tenure.sandbox.budget import Budget
+from tenure.sandbox.config import Config
+from tenure.sandbox.ends import EndReason
+from tenure.sandbox.errors import BackendError, BusyError, ClosedError
+from tenure.sandbox.eviction import Evictor
+from tenure.sandbox.fleet import FleetBackend
+from tenure.sandbox.handover import Handovers
+from tenure.sandbox.health import HealthChecker
+from tenure.sandbox.outage import Outage
+from tenure.sandbox.planner import Plan, Planner
+from tenure.sandbox.quota import Quota, Slot
+from tenure.sandbox.registry import Entry, Registry
+from tenure.sandbox.stopper import Stopper
+from tenure.sandbox.throttle import Throttle
+from tenure.sandbox.turn import TurnLease
+
+PAUSE_S_MIN = 0.005
+_PAUSE_S_MAX = 0.25
+
+
+@dataclass
+class Parts:
+    """The parts of one pool that its acquires use."""
+
+    registry: Registry
+    planner: Planner
+    health: HealthChecker
+    quota: Quota
+    evictor: Evictor
+    stopper: Stopper
+    handovers: Handovers
+    backend: FleetBackend
+    config: Config
+    outage: Outage
+    creates: Throttle = field(default_factory=Throttle)
+
+
+@dataclass
+class Request:
+    """One acquire, through all its attempts."""
+
+    pool: Parts
+    budget: Budget
+    plan: Plan = field(init=False)
+    turn: TurnLease = field(init=False)
+    slot: Slot = field(default_factory=Slot)
+    step: str = "its specification"  # what it waits for
+    is_cancelled: bool = False
+    pause_s: float = PAUSE_S_MIN
+    created: Entry | None = None  # not yet ready: it is stopped if the acquire fails
+    failed_stop: BackendError | None = None  # of a sandbox that was to make room
+    was_unowned: bool = False  # its last take found no lease
+    has_lost_race: bool = False  # its create has returned a sandbox of another specification
+    end_reason: EndReason = EndReason.ACQUIRE_FAILED  # if it is rolled back
+
+    @property
+    def id(self) -> str:
+        return self.plan.id
+
+    def is_wanted(self) -> bool:
+        return not (self.pool.registry.is_closed or self.is_cancelled)
+
+    def check_wanted(self) -> None:
+        if not self.is_wanted():
+            raise ClosedError("the pool was shut down during the acquire")
+
+    def check_time(self, reason: str) -> None:
+        if self.budget.wait_left_ns() <= 0:
+            timeout_ms = self.pool.config.acquire_timeout_ms
+            raise BusyError(f"cannot acquire sandbox {self.id} in {timeout_ms} ms: {reason}")
+
+    async def pause(self) -> None:
+        await asyncio.sleep(self.pause_s * random.SystemRandom().uniform(0.5, 1))
+        self.pause_s = min(2 * self.pause_s, _PAUSE_S_MAX)
+        self.check_wanted()
+
+    async def await_backend(self, error: BackendError) -> None:
+        """Returns when the failed call is to be repeated, or raises its error."""
+        self.step = f"the backend ({error})"
+        await self.pool.outage.wait(error, self.budget.start_ns(), self.check_wanted)
+
+    async def insist(self, call: Callable[[], Awaitable[object]]) -> bool:
+        """Repeats a call until the backend answers. False: it has done so at once."""
+        was_away = False
+        while True:
+            try:
+                await call()
+                return was_away
+            except BackendError as error:
+                was_away = True
+                await self.await_backend(error)
+
+    def too_slow(self) -> BusyError:
+        return BusyError(
+            f"cannot acquire a sandbox within total_timeout_ms ({self.budget.total_ms}): "
+            f"the acquire still waits for {self.step}"
+        )
