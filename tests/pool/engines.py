@@ -82,7 +82,8 @@ class DockerEngine(contextlib.AbstractContextManager):
         self.filter = f"--filter=label=tenure.pool={self.name}"
         self.command = ["/perl", "-e", SERVER]
         self.options = {"image": self.name, "name": self.name, "command": self.command,
-                        "port": 8080, "run_args": ["--cap-drop=ALL", "--read-only"]}
+                        "port": 8080, "network": "bridge",
+                        "run_args": ["--cap-drop=ALL", "--read-only"]}
 
     def __enter__(self):
         try:

@@ -157,16 +157,21 @@ def environment_and_limits_reach_the_container(bed):
         check(limits == [str(64 << 20), "500000000", "20"], f"the limits are {limits}")
 
 
+def configure_proxies(bed, proxies):
+    with open(os.path.join(bed.folder, "config.json"), "w") as file:
+        json.dump({"proxies": proxies}, file)
+
+
 def a_specs_proxy_wins_over_the_hosts(bed):
     """Docker reads the host's proxy from config.json, and Podman from its environment. The first
     and third rows also fail if an --env without a value unsets the value from --env-file."""
     host, own = "http://host:secret@127.0.0.1:1", "http://own:secret@127.0.0.1:2"
-    with open(os.path.join(bed.folder, "config.json"), "w") as file:
-        json.dump({"proxies": {"default": {"httpsProxy": host, "ftpProxy": host}}}, file)
+    bare = "" if "podman" in docker("--version") else "http://127.0.0.1:1"
+    configure_proxies(bed, {"default": {"httpsProxy": host, "ftpProxy": host}})
     engine = {"DOCKER_CONFIG": bed.folder, "FTP_PROXY": host}
     for number, (gateway, env, expected) in enumerate((
-        ({}, {"HTTPS_PROXY": own}, [own, own, host]),
-        ({"HTTPS_PROXY": host, "https_proxy": host}, {"https_proxy": own}, [own, own, host]),
+        ({}, {"HTTPS_PROXY": own}, [own, own, bare]),
+        ({"HTTPS_PROXY": host, "https_proxy": host}, {"https_proxy": own}, [own, own, bare]),
         ({}, {"HTTPS_PROXY": own, "https_proxy": "", "ftp_proxy": ""}, [own, "", ""]),
     )):
         with mock.patch.dict(os.environ, {**engine, **gateway}):
@@ -223,7 +228,7 @@ def the_error_has_the_path_and_the_status(bed):
 
 
 def the_error_names_a_network_in_run_args(bed):
-    pool = bed.pool(Config(ready_timeout_ms=2000), run_args=["--network=none"])
+    pool = bed.pool(Config(ready_timeout_ms=2000), network=None, run_args=["--network=none"])
     message = error_of(NotReadyError, lambda: pool.acquire("dave", "chat"))
     check("--network in run_args" in message, message)
 
@@ -302,6 +307,35 @@ def case_specs():
 
 
 @pytest.mark.engine
+@pytest.mark.parametrize("is_for_one_engine", [False, True])
+def case_a_sandbox_gets_the_hosts_proxies_without_their_login(is_for_one_engine):
+    with Bed() as bed:
+        host = docker("context", "inspect", "--format={{.Endpoints.docker.Host}}").strip()
+        configure_proxies(bed, {host if is_for_one_engine else "default": {
+            "httpProxy": "http://127.0.0.1:1", "httpsProxy": "http://host:secret@127.0.0.1:2",
+            "ftpProxy": "host:secret@127.0.0.1:3"}})
+        pool = bed.pool(docker=["docker", "--config", bed.folder, "--host", host],
+                        run_args=["--env=FTP_PROXY=operator"])
+        with pool.turn("alice", "chat") as turn:
+            seen = perl(turn, 'print map "$_=$ENV{$_}\\n", keys %ENV')
+            seen += read(turn, "/proc/1/environ")
+        check("secret" not in seen, f"the sandbox has the password: {seen}")
+        expected = {"http_proxy=http://127.0.0.1:1", "HTTPS_PROXY=http://127.0.0.1:2",
+                    "FTP_PROXY=operator"}
+        check(expected <= set(seen.split()), f"a proxy is missing: {seen}")
+
+
+@pytest.mark.engine
+def case_a_spec_can_choose_the_network():
+    with Bed() as bed:
+        spec = Spec(options={"run_args": [f"--network={make_network(bed)}"]})
+        with bed.pool(spec=lambda *_: spec).turn("alice", "chat") as turn:
+            networks = json.loads(docker("inspect", "--format={{json .NetworkSettings.Networks}}",
+                                         turn.instance.incarnation))
+            check(answers(turn.url) and [*networks] == [bed.engine.name], f"it is on {networks}")
+
+
+@pytest.mark.engine
 def case_the_hosts_network():
     return play(an_internal_network_needs_no_port_and_a_stop_can_be_graceful,
                 the_error_names_a_slow_pull)
@@ -323,7 +357,7 @@ def case_a_file_system_below_a_read_only_mount_is_not_writable():
 @pytest.mark.parametrize("has_network", [False, True])
 def case_the_url_of_a_dead_container_leads_nowhere(has_network):
     with Bed() as bed:
-        options = {"network": make_network(bed)} if has_network else {}
+        options = {"network": make_network(bed)} if has_network else {"host": "127.0.0.1"}
         alice = bed.pool(**options).acquire("alice", "chat")
         docker("kill", alice.instance.incarnation)
         bob = bed.pool(**options).acquire("bob", "chat")

@@ -3,12 +3,13 @@ import contextlib
 import http.client
 import os
 import pathlib
+import re
 import subprocess
 import sys
 
 import pytest
 
-from engines import DockerEngine, environment
+from engines import DockerEngine, docker, environment
 from harness import Cluster, Skip, check, free_port, wait_until
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
@@ -26,15 +27,48 @@ def get(port, path):
         return response.status, response.getheader("X-Sandbox"), response.read()
 
 
+@contextlib.contextmanager
+def network_of_the_manual():
+    """Makes the network by the command that both guides print, with a name of this run."""
+    [command] = {re.search("(?m)^docker (network create .*) apart$", page.read_text("utf-8"))[1]
+                 for page in (pathlib.Path(ROOT, "docs/sandbox-pool.md"),
+                              pathlib.Path(GATEWAY).with_name("README.md"))}
+    with DockerEngine() as engine:
+        docker(*command.split(), engine.name)
+        try:
+            yield engine
+        finally:
+            if containers := engine.containers():
+                docker("rm", "--force", *containers)
+            docker("network", "rm", engine.name)
+
+
+def connects(container, address, port):
+    program = ('$SIG{ALRM} = sub { exit }; alarm 2; socket(S, 2, 1, 0); print "yes" if '
+               'connect(S, pack("S n C4 x8", 2, $ARGV[1], split(/[.]/, $ARGV[0])))')
+    return docker("exec", container, "/perl", "-e", program, address, port) == "yes"
+
+
+def check_apart(container, neighbour):
+    """Tries the neighbour's own port, and the one that is published for it."""
+    address, host = docker("inspect", "--format={{range .NetworkSettings.Networks}}"
+                           "{{.IPAddress}} {{.Gateway}}{{end}}", neighbour).split()
+    published = docker("port", neighbour, "8080").strip().rpartition(":")[2]
+    check(connects(neighbour, address, "8080"), "the neighbour does not reach its own port")
+    check(not connects(container, address, "8080"), "a sandbox reaches its neighbour's port")
+    check(not connects(container, host, published), "a sandbox reaches a published port")
+
+
 @pytest.mark.engine
 @pytest.mark.timeout(180)
 def case_example():
-    with DockerEngine() as engine, Cluster(1) as cluster, contextlib.ExitStack() as stack:
+    with network_of_the_manual() as engine, Cluster(1) as cluster, contextlib.ExitStack() as stack:
         def start(idle_ms):
             port = free_port()
             process = stack.enter_context(subprocess.Popen(
                 [sys.executable, "-B", GATEWAY, f"--port={port}", f"--name={engine.name}",
-                 "--ttl-ms=2000", f"--idle-ms={idle_ms}", engine.name, *engine.command],
+                 f"--network={engine.name}", "--ttl-ms=2000", f"--idle-ms={idle_ms}",
+                 engine.name, *engine.command],
                 env=environment(TENURE_SOCKET=cluster.nodes[0].socket_path)))
             stack.callback(process.kill)
             check(wait_until(lambda: get(port, "/"), "it listens")[0] == 404, "no usage")
@@ -44,14 +78,16 @@ def case_example():
         status, container, body = get(first_port, "/alice/chat/hello")
         check(status == 200 and body.startswith(b"GET /hello "), f"got {status}: {body}")
         check(get(second_port, "/alice/chat")[1] == container, "the thread got another container")
-        check(get(first_port, "/bob/chat")[1] not in (container, None), "two users share one")
+        bobs = get(first_port, "/bob/chat")[1]
+        check(bobs not in (container, None), "two users share one")
+        check_apart(bobs, container)
         first.terminate()
         check(first.wait(60) == 0, "the gateway fails on SIGTERM")
         check(engine.containers() == [container], "a shutdown must stop its own containers only")
         second.kill()
         start(100)
         wait_until(lambda: not engine.containers(), "the orphan is reaped", 60, 0.3)
-    return "shared, shut down, adopted and reaped"
+    return "shared, kept apart, shut down, adopted and reaped"
 
 
 @pytest.mark.engine

@@ -67,7 +67,11 @@ async def serve(
 
 async def run(options: argparse.Namespace) -> None:
     backend = DockerBackend(
-        options.image, name=options.name, command=options.command, port=options.sandbox_port
+        options.image,
+        name=options.name,
+        command=options.command,
+        port=options.sandbox_port,
+        network=options.network,
     )
     config = Config(
         ttl_ms=options.ttl_ms,
@@ -95,6 +99,7 @@ def main() -> None:
     parser.add_argument("--socket", help="of the node; default: $TENURE_SOCKET")
     parser.add_argument("--name", default="example", help="of the pool and its namespace")
     parser.add_argument("--sandbox-port", type=int, default=8080, help="inside the container")
+    parser.add_argument("--network", help="of the containers; it should keep them apart")
     parser.add_argument("--ttl-ms", type=int, default=6000, help="also the grace")
     parser.add_argument("--idle-ms", type=int, default=30_000)
     parser.add_argument("--root", help="a directory for the workspaces, which outlive containers")

@@ -189,7 +189,8 @@ def scripted(state="running", status="Up 1 second", others="exit 0", **options):
 ])
 def test_docker_states(state, status, port, health):
     url = "http://127.0.0.1:49153" if port == 80 else None
-    assert asyncio.run(scripted(state, status, port=port).find(ID)) == Instance(
+    backend = scripted(state, status, port=port, network="bridge", host="127.0.0.1")
+    assert asyncio.run(backend.find(ID)) == Instance(
         "docker:sandboxes", ID, "c0ffee", IDENTITY, url, health)
 
 

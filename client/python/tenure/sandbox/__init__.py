@@ -2,7 +2,7 @@
 
     from tenure.sandbox import DockerBackend, Pool
 
-    with Pool(DockerBackend("my-sandbox", port=8080)) as pool:
+    with Pool(DockerBackend("my-sandbox", port=8080, network="apart")) as pool:
         with pool.turn("alice", "thread-1") as sandbox:
             ...  # talk to sandbox.url
 
