@@ -270,6 +270,12 @@ class Registry:
             else:
                 entries.pop(entry, None)
 
+    def note_turn_elsewhere(self, sandbox_id: str) -> None:
+        if (entry := self.entries.get(sandbox_id)) is not None:
+            entry.used_ns = now_ns()
+            self._idle[entry.rank].pop(entry, None)
+            self.reorder(entry)
+
     def discard(self, sandbox_id: str) -> None:
         if (entry := self.entries.pop(sandbox_id, None)) is not None:
             self.reorder(entry)
