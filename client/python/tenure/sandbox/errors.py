@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+import re
+
 from tenure import TenureError
 
 
+def printable(text: str) -> str:
+    """With escapes for line breaks and for all else that could steer a terminal."""
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+
+
 class SandboxError(TenureError):
-    """Base of the pool's own errors."""
+    """Base of the pool's own errors. A message can quote a sandbox or a provisioner, so its control
+    characters are escaped, and its further lines are indented: none can pass for a line of a log.
+    """
 
     code = "SANDBOX"
+
+    def __init__(self, message: str, **details: str | None) -> None:
+        lines = re.split("\r?\n(?:  )?", str(message).expandtabs())
+        super().__init__("\n  ".join(map(printable, lines)), **details)
 
 
 class BackendError(SandboxError):

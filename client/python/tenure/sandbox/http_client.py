@@ -145,5 +145,5 @@ def _parse(received: _Received, method: str, wants_body: bool) -> tuple[int, byt
                 raise ConnectionAbortedError(f"status {response.status} from a proxy")
             if response.status >= 200:  # an interim response, such as 103, precedes the real one
                 return response.status, response.read() if wants_body else b""
-    except (http.client.HTTPException, OverflowError) as error:
-        raise ConnectionAbortedError(f"bad HTTP response: {error!r}") from error
+    except (http.client.HTTPException, OverflowError) as error:  # a traceback would show it raw
+        raise ConnectionAbortedError(f"bad HTTP response: {error!r:.200}") from None
