@@ -171,7 +171,7 @@ def test_an_explanation_names_the_path_and_the_status_of_the_probe():
 def scripted(state="running", status="Up 1 second", others="exit 0", **options):
     """A Docker backend whose `ps` shows one container, and whose other commands run `others`."""
     line = "\t".join(("c0ffee", state, status, ID, IDENTITY, "127.0.0.1:49153->80/tcp",
-                      f"sandboxes-{ID}", "", "", ""))
+                      f"sandboxes-{ID}", "", "", "", ""))
     script = f'case "$*" in ps*=id=*) ;; ps*) echo "{line}";; *) {others};; esac'
     return DockerBackend("image", docker=["sh", "-c", script, "docker"], ready_path=None, **options)
 

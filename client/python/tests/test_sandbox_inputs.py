@@ -89,7 +89,7 @@ def test_a_network_is_found_by_name_or_else_by_id(monkeypatch, network, host):
     networks = json.dumps({"Networks": {
         "first": {"NetworkID": "abcdef0123456789", "IPAddress": "10.0.0.2"},
         "ab": {"NetworkID": "0123", "IPAddress": "10.0.1.2"}}})
-    line = "\t".join(("c0ffee", "running", "Up", ID, IDENTITY, "", f"sandboxes-{ID}", "", "", ""))
+    line = "\t".join(("c0ffee", "running", "Up", ID, IDENTITY, "", f"sandboxes-{ID}", *[""] * 4))
     script = f"case $1 in ps) echo '{line}';; inspect) echo '{networks}';; esac"
     backend = DockerBackend("image", docker=["sh", "-c", script, "docker"], port=80,
                             ready_path=None, network=network)

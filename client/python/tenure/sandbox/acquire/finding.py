@@ -7,7 +7,9 @@ from tenure.sandbox.acquire.request import Request
 from tenure.sandbox.backend import Health, Instance
 from tenure.sandbox.ends import EndReason
 from tenure.sandbox.errors import BackendError, IdentityError
-from tenure.sandbox.registry import Entry
+from tenure.sandbox.registry import NS_PER_MS, Entry
+
+_RIVAL_WAIT_MS = 1000  # for another gateway's acquire to find the same outdated sandbox
 
 
 async def take(request: Request) -> int | None:
@@ -75,6 +77,8 @@ async def accept(request: Request, found: Instance, recorded: set[str]) -> Entry
         await _replace(request, entry, EndReason.NO_IDENTITY)
     elif not entry.fits(request.plan.spec):
         await _replace(request, entry, EndReason.SPEC_CHANGED)
+    elif await _is_outdated(request, entry):
+        await _replace_unless_used(request, entry)
     else:
         if pool.quota.is_on and entry.user is None:
             await pool.quota.count(entry, request.plan.user)
@@ -95,6 +99,28 @@ async def _replace(request: Request, entry: Entry, reason: EndReason) -> None:
         while entry.turns or await request.pool.stopper.has_turns_elsewhere(request.id):
             request.check_time(obstacle)
             await request.pause()
+
+
+async def _is_outdated(request: Request, entry: Entry) -> bool:
+    """A revision that still runs is good enough, or two would replace each other's sandboxes."""
+    if entry.turns or request.joins_turn:
+        return False
+    return await request.pool.peers.is_retired(request.pool.backend.revision(entry.instance))
+
+
+async def _replace_unless_used(request: Request, entry: Entry) -> None:
+    """A rollout must not make an acquire wait for a turn. But another acquire holds a turn's lease
+    too, until it gets here. Without a short wait for that, both would hand the sandbox out."""
+    stopper, end_ns = request.pool.stopper, now_ns() + _RIVAL_WAIT_MS * NS_PER_MS
+    await request.turn.end()
+    request.step = "the stop of a sandbox of an earlier revision"
+    while await stopper.has_turns_elsewhere(request.id):
+        if now_ns() >= end_ns or request.budget.wait_left_ns() <= 0:
+            request.joins_turn = True
+            return
+        await request.pause()
+    if not await stopper.stop(entry, EndReason.SPEC_CHANGED, Entry.is_idle):
+        request.check_time("it is of an earlier revision, and cannot be stopped")
 
 
 def _collision(request: Request) -> IdentityError:

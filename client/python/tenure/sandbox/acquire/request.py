@@ -16,6 +16,7 @@ from tenure.sandbox.fleet import FleetBackend
 from tenure.sandbox.handover import Handovers
 from tenure.sandbox.health import HealthChecker
 from tenure.sandbox.outage import Outage
+from tenure.sandbox.peers import Peers
 from tenure.sandbox.planner import Plan, Planner
 from tenure.sandbox.quota import Quota, Slot
 from tenure.sandbox.registry import Entry, Registry
@@ -41,6 +42,7 @@ class Parts:
     backend: FleetBackend
     config: Config
     outage: Outage
+    peers: Peers
     creates: Throttle = field(default_factory=Throttle)
 
 
@@ -60,6 +62,7 @@ class Request:
     failed_stop: BackendError | None = None  # of a sandbox that was to make room
     was_unowned: bool = False  # its last take found no lease
     has_lost_race: bool = False  # its create has returned a sandbox of another specification
+    joins_turn: bool = False  # a turn elsewhere keeps a sandbox of a retired revision in use
     end_reason: EndReason = EndReason.ACQUIRE_FAILED  # if it is rolled back
 
     @property
