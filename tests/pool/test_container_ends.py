@@ -7,8 +7,8 @@ import pytest
 
 from engines import docker
 from harness import check, wait_until
-from tenure.sandbox import Spec
-from test_containers import Bed, perl, state_of
+from tenure.sandbox import NotReadyError, Spec
+from test_containers import Bed, error_of, perl, state_of
 
 PIDS_LIMIT = 32
 # Like a shell's `true &`: the parent leaves without waiting, so process 1 inherits the child.
@@ -17,22 +17,25 @@ BACKGROUND_JOB = 'defined(fork) or die "cannot fork: $!"'
 
 @pytest.mark.engine
 @pytest.mark.parametrize("last_step, cause", [
-    ('print "goodbye\\n"; exit 42', r"exit code 42; its last lines:\ngoodbye"),
+    ('print $ENV{KEY}; exit 42', "exit code 42"),
     ('push(@all, "x" x (1 << 20)) for 1 .. 256', "exit code 137 (out of memory)"),
 ], ids=["exit", "memory"])
-def case_a_warm_container_dies_with_a_warning_that_has_the_cause(last_step, cause):
+@pytest.mark.parametrize("has_pass", [True, False], ids=["reaper", "shutdown"])
+def case_a_warm_container_dies_with_a_warning_that_has_the_cause(last_step, cause, has_pass):
     program = f'select(undef, undef, undef, 0.05) until -e "/dev/shm/go"; {last_step}'
     log = logging.handlers.BufferingHandler(capacity=1000)
     logging.getLogger("tenure.sandbox").addHandler(log)
     with Bed() as bed:
-        pool = bed.pool(command=["/perl", "-e", program], port=None,
+        pool = bed.pool(command=["/perl", "-e", program], port=None, network=None,
+                        spec=lambda *_: Spec(env={"KEY": "hunter2"}),
                         run_args=["--network=none", "--memory=32m", "--memory-swap=32m"])
         with pool.turn("alice", "chat") as turn:
             container = turn.instance.incarnation
         docker("exec", "--detach", container, "/perl", "-e", 'open(F, ">/dev/shm/go")')
         wait_until(lambda: not docker("ps", "--quiet", bed.engine.filter), "it dies", 60, 0.2)
-        pool.reconcile()
-        pool.reap()
+        if has_pass:
+            pool.reconcile()
+            pool.reap()
         pool.shutdown()
         check(not bed.engine.containers(), "the dead container is still there")
     ends = [(record.levelname, record.getMessage()) for record in log.buffer
@@ -41,12 +44,25 @@ def case_a_warm_container_dies_with_a_warning_that_has_the_cause(last_step, caus
 
 
 @pytest.mark.engine
+@pytest.mark.parametrize("options", [{"port": None}, {"ready_path": None}, {}],
+                         ids=["no_port", "no_probe", "probe"])
+def case_a_container_that_exits_at_once_is_not_handed_out(options):
+    with Bed() as bed:
+        pool = bed.pool(command=["/perl", "-e", r'print "\e[2J\n  more"; exit 7'], **options)
+        for _ in range(3):
+            message = error_of(NotReadyError, lambda: pool.acquire("alice", "chat"))
+            check(message.endswith("exit code 7; its last lines:\n  \\x1b[2J\n    more"),
+                  repr(message))
+        check(not bed.engine.containers(), "the dead container is still there")
+
+
+@pytest.mark.engine
 @pytest.mark.parametrize("has_init", [True, False])
 def case_only_with_an_init_do_commands_outlast_the_pids_limit(has_init):
     """The host's `sleep` needs no library that perl lacks."""
     sleep = f"--mount=type=bind,source={shutil.which('sleep')},target=/sleep,readonly"
     with Bed() as bed:
-        pool = bed.pool(spec=lambda *_: Spec(options={"pids_limit": PIDS_LIMIT}), port=None,
+        pool = bed.pool(spec=lambda *_: Spec(options={"pids_limit": PIDS_LIMIT}), port=None, network=None,
                         command=["/sleep", "infinity"],
                         run_args=["--network=none", sleep, *["--init"] * has_init])
         with pool.turn("alice", "chat") as turn:

@@ -250,21 +250,6 @@ async def test_a_death_in_a_single_use_is_not_hidden_by_its_stop(bed):
     assert reasons(pool) == {"died": 1}
 
 
-def test_a_sandbox_cannot_forge_a_line_of_the_log(caplog):
-    class Talker(HookedBackend):
-        async def explain(self, instance):
-            return "exit code 2; its last lines:\n\x1b[31mröt\r"
-
-    async def play(bed):
-        bed.backend = Talker()
-        await died(bed)
-
-    async_face(play)(AsyncPool, asyncio.new_event_loop)
-    (end,) = [record for record in caplog.records if hasattr(record, "end_reason")]
-    assert end.getMessage().endswith(r"exit code 2; its last lines:\n\x1b[31mröt\r")
-    json.dumps(vars(end))
-
-
 @pytest.mark.parametrize("code, logs_s, said", [
     (137, 0, "exit code 137 (out of memory)"),
     (0, 0, "exit code 0 (a process in it had run out of memory)"),

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import json
-import logging
 import os
 import re
 from pathlib import Path
 from typing import Any, Awaitable, Callable, Sequence
 
+from tenure.sandbox import _log
 from tenure.sandbox.spec import Spec
 
 _ENV_LINE_LEN_MAX = 16_000  # characters; Docker reads at most 64 KiB for a line of --env-file
@@ -25,7 +25,6 @@ _CLIENT_VARIABLES = re.compile(
 # The docker command sets these, in both letter cases, from the `proxies` of its config.json.
 PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "ALL_PROXY", "NO_PROXY")
 _LOGIN = re.compile(r"(?s)^(\w+://)?.*@")  # in the URL of a proxy
-_log = logging.getLogger("tenure.sandbox")
 
 
 def spec_options(spec: Spec, program: str) -> tuple[list[str], bytes, dict[str, str]]:

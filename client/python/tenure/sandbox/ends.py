@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import enum
 import logging
+import re
 from dataclasses import dataclass
 
+from tenure.sandbox import _log
 from tenure.sandbox.backend import Instance
 
-_log = logging.getLogger("tenure.sandbox")
+_EXIT_CODE = re.compile(r"exit code -?\d+( \((a process in it had run )?out of memory\))?")
 
 
 class EndReason(str, enum.Enum):
@@ -90,14 +92,20 @@ class Ends:
     def report(self, end: End) -> None:
         reason, instance = end.reason, end.instance
         self.counts[reason] += 1
-        # The detail can have the sandbox's own output, which must not forge a line of the log.
-        detail = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in end.detail)
         _log.log(
             logging.WARNING if reason in (EndReason.DIED, EndReason.VANISHED) else logging.INFO,
-            "sandbox %s ended (%s): %s", instance.id, reason.value, detail or _MEANINGS[reason],
-            extra={"end_reason": reason.value, "sandbox_id": instance.id},
+            "sandbox %s ended (%s): %s", instance.id, reason.value,
+            found[0] if (found := _EXIT_CODE.match(end.detail)) else _MEANINGS[reason],
+            end_reason=reason.value, sandbox_id=instance.id,
         )
+        log_explanation(instance, end.detail)
 
     def _expected(self, instance: Instance) -> End | None:
         end = self.unconfirmed.get(instance.id)
         return end if end and end.instance.incarnation == instance.incarnation else None
+
+
+def log_explanation(instance: Instance, explanation: str) -> None:
+    """Only at DEBUG, because it can have the sandbox's own output, and so its secrets."""
+    if explanation:
+        _log.debug("the backend says of sandbox %s: %s", instance.id, explanation)

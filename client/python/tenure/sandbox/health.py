@@ -10,17 +10,16 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import logging
 from dataclasses import replace
 
 from tenure import UnavailableError, aio, now_ns
+from tenure.sandbox import _log
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
 from tenure.sandbox.config import DAY_MS
 from tenure.sandbox.errors import BackendError
 from tenure.sandbox.registry import Entry, Registry
 
 RECORD_OWNER = "tenure.sandbox"  # shared, so that any gateway can release a record
-_log = logging.getLogger("tenure.sandbox")
 
 
 class HealthChecker:

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import Callable
 
 from tenure import now_ns
+from tenure.sandbox import _log
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, is_unreachable
 from tenure.sandbox.errors import BackendError
 from tenure.sandbox.registry import NS_PER_MS
 
 _RETRY_MS = 250
-_log = logging.getLogger("tenure.sandbox")
 
 
 class Outage:

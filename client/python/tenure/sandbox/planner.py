@@ -5,11 +5,11 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 from dataclasses import dataclass, replace
 from typing import Awaitable, Callable
 
 from tenure import derive_id
+from tenure.sandbox import _log
 from tenure.sandbox.backend import BoundedBackend, Capabilities, Support
 from tenure.sandbox.config import Config, invalid, version_text
 from tenure.sandbox.errors import BackendError
@@ -19,8 +19,6 @@ from tenure.sandbox.spec import Spec, check_nested_sources
 
 SpecFunction = Callable[..., Spec | Awaitable[Spec]]
 """Called with the user and the thread, which is None for a sandbox without a thread."""
-
-_log = logging.getLogger("tenure.sandbox")
 
 
 @dataclass(frozen=True)

@@ -13,10 +13,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import enum
-import logging
 from typing import Iterable
 
 from tenure import Blocked, Kind, Outcome, Permit, TenureError, aio
+from tenure.sandbox import _log
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend
 from tenure.sandbox.config import DAY_MS, Config
 from tenure.sandbox.errors import CapacityError
@@ -28,7 +28,6 @@ from tenure.sandbox.turn import has_turns_elsewhere
 
 SLOT_PREFIX = "slot/"
 FLEET_KEY = "quota/fleet"
-_log = logging.getLogger("tenure.sandbox")
 
 
 class _State(enum.Enum):

@@ -10,12 +10,12 @@ import asyncio
 import contextlib
 import enum
 import itertools
-import logging
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
 
 from tenure import TenureError, aio, now_ns
+from tenure.sandbox import _log
 from tenure.sandbox.backend import Instance
 from tenure.sandbox.ends import End, EndReason, Ends
 from tenure.sandbox.errors import BackendError, ClosedError
@@ -27,7 +27,6 @@ NS_PER_MS = 1_000_000
 _SCAN_AGE_MS = 10  # for which a scan stays valid, per 100 entries
 _LOST_RELEASE_MS = 250  # the deadline for releasing a lease that is not held
 _T = TypeVar("_T")
-_log = logging.getLogger("tenure.sandbox")
 
 
 class Custody(enum.Enum):

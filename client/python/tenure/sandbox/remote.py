@@ -36,13 +36,12 @@ provisioner that was pointed at another cluster, is never read as "this sandbox 
 from __future__ import annotations
 
 import json
-import logging
 import re
 import ssl
 from typing import Any, Mapping, Sequence
 from urllib.parse import urlsplit
 
-from tenure.sandbox import http_client
+from tenure.sandbox import _log, http_client
 from tenure.sandbox.backend import Capabilities, Instance, Support, check_name, fleet_mark
 from tenure.sandbox.config import invalid, version_text
 from tenure.sandbox.errors import BackendError
@@ -52,7 +51,6 @@ _VERSION = 1
 # The capabilities come with the answer about this id, which no sandbox has. A provisioner that is
 # too old answers it as well, whereas its 404 for a new route could not be told from a proxy's.
 _UNUSED_ID = "0" * 32
-_log = logging.getLogger("tenure.sandbox")
 
 
 class HttpBackend:

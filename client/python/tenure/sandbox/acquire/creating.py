@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import logging
-
 from tenure import now_ns
+from tenure.sandbox import _log
 from tenure.sandbox.acquire.finding import register, take
 from tenure.sandbox.acquire.request import Request
 from tenure.sandbox.backend import Health, Instance, is_unreachable, may_take_effect
-from tenure.sandbox.ends import EndReason
+from tenure.sandbox.ends import EndReason, log_explanation
 from tenure.sandbox.errors import BackendError, IdentityError, NotReadyError
 from tenure.sandbox.registry import NS_PER_MS, Entry
-
-_log = logging.getLogger("tenure.sandbox")
 
 
 async def create(request: Request, recorded: set[str]) -> Entry | None:
@@ -110,7 +107,8 @@ async def wait_ready(request: Request, entry: Entry) -> bool:
     reason = str(failure or await pool.backend.explain(entry.instance))
     if not is_new and failure is None:
         if await pool.stopper.try_stop(entry, EndReason.NOT_READY, Entry.is_idle):
-            _log.warning("replacing sandbox %s, which %s: %s", request.id, problem, reason)
+            _log.warning("replacing sandbox %s, which %s", request.id, problem)
+            log_explanation(entry.instance, reason)
             return False
     request.end_reason = EndReason.NOT_READY
     raise NotReadyError(f"sandbox {request.id} {problem}" + (reason and f": {reason}"))

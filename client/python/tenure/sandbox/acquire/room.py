@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import Awaitable
 
+from tenure.sandbox import _log
 from tenure.sandbox.acquire.request import Request
 from tenure.sandbox.ends import EndReason
 from tenure.sandbox.errors import BackendError, BusyError, CapacityError
 from tenure.sandbox.registry import NS_PER_MS
 
 _SLOT_WAIT_MS = 500  # between two searches for a sandbox that has become warm
-_log = logging.getLogger("tenure.sandbox")
 
 
 async def admit(request: Request) -> None:
