@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from fleet_bed import RECONCILE_MS, Fleet
-from sandbox_bed import ID, PAIR, warm
+from sandbox_bed import ID, PAIR, fails, warm
 from tenure import State, aio
 from tenure.sandbox import EndReason, MemoryBackend, Spec
 
@@ -80,6 +80,44 @@ async def test_a_sandbox_that_another_gateway_destroys_has_not_vanished(world, f
     await world.at(5 * RECONCILE_MS)
     assert pool.get(ID) is None
     assert pool.end_counts[EndReason.VANISHED] == (not is_destroyed)
+
+
+@pytest.mark.parametrize("is_destroyed", [True, False])
+async def test_a_sandbox_that_is_destroyed_during_its_check_has_not_vanished(fleet, is_destroyed):
+    async def end_it(_):
+        del fleet.backend.before["find"]
+        if is_destroyed:
+            await other.destroy(*PAIR)
+        else:
+            del fleet.backend.instances[ID]
+
+    pool, other = await fleet.pool(), await fleet.pool()
+    await warm(pool)
+    fleet.backend.before["find"] = end_it
+    await pool.acquire(*PAIR)
+    assert pool.end_counts[EndReason.VANISHED] == (not is_destroyed)
+
+
+@pytest.mark.parametrize("is_overtaken", [True, False])
+async def test_a_stop_after_a_break_is_reported_once_without_a_lookup(
+    fleet, monkeypatch, is_overtaken
+):
+    """The lease has a break just before the marker, and then the backend fails a lookup."""
+    async def late_promote(*arguments, **options):
+        monkeypatch.undo()
+        if is_overtaken:
+            await other.destroy(*PAIR)
+        else:
+            await fleet.peer.take(ID, ttl_ms=1000)
+            await fleet.peer.release(ID)
+        fleet.backend.before["find"] = fails(ConnectionRefusedError())
+        return await promote(*arguments, **options)
+
+    pool, other, promote = await fleet.pool(), await fleet.pool(), aio.Reservation.promote
+    await warm(pool)
+    monkeypatch.setattr(aio.Reservation, "promote", late_promote)
+    await pool.destroy(*PAIR)
+    assert sum(one.end_counts[EndReason.DESTROYED] for one in (pool, other)) == 1
 
 
 @pytest.mark.parametrize("is_stopped", [True, False])

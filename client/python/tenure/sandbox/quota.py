@@ -130,6 +130,18 @@ class Quota:
         entry.user = user
         return outcome.token
 
+    async def has_slot(self, sandbox_id: str) -> bool:
+        return await self._client.owner(SLOT_PREFIX + sandbox_id) is not None
+
+    async def expect(self, sandbox_id: str) -> None:
+        """Keeps the place of a create that may still take effect. A record tells the other
+        gateways, which find no sandbox. Call it before the acquire's turn ends."""
+        self._registry.expect(sandbox_id, self.ttl_ms)
+        if self.is_on:
+            with contextlib.suppress(TenureError):  # the caller reports the create's error
+                key = _expected_key(sandbox_id)
+                await self._client.claim(key, ttl_ms=self.ttl_ms, owner=RECORD_OWNER)
+
     async def release(self, sandbox_id: str, token: int | None = None) -> None:
         """Frees the slot of a sandbox that has been stopped."""
         if self.is_on:
@@ -140,11 +152,14 @@ class Quota:
     async def release_unused(self, sandbox_id: str, backend: BoundedBackend) -> None:
         """Frees the slot of a sandbox that was not found, unless another gateway is about to create
         it. That gateway either has its turn already, or will change the slot's token. If it has
-        taken the sandbox's lease, it may also have finished, which only the backend can tell."""
+        taken the sandbox's lease, it may also have finished, which only the backend can tell.
+        If its create has had no answer, it has left a record before its turn ended."""
         if self.is_on:
             with contextlib.suppress(TenureError):
                 slot = await self._client.owner(SLOT_PREFIX + sandbox_id)
                 if slot is None or await has_turns_elsewhere(self._client, sandbox_id):
+                    return
+                if await self._client.owner(_expected_key(sandbox_id)) is not None:
                     return
                 is_ours = self._registry.keeper.holds(sandbox_id)
                 if is_ours or await backend.find(sandbox_id, CHECK_TIMEOUT_MS) is None:
@@ -178,6 +193,10 @@ class Quota:
                 token = await self.count(entry, entry.user)
                 if sandbox_id not in registry.entries and not registry.is_busy(sandbox_id):
                     await self.release(sandbox_id, token)  # it was stopped during the claim
+
+
+def _expected_key(sandbox_id: str) -> str:
+    return f"ready/{sandbox_id}/expected/create"
 
 
 def _key_of(user: str) -> str:

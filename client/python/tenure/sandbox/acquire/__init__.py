@@ -154,6 +154,7 @@ async def _plan(
 ) -> None:
     await request.insist(request.pool.planner.negotiate_first)
     request.plan = await request.pool.planner.plan(user, thread, nonce, id_only)
+    request.downtime = request.pool.outage.join(request.id)
 
 
 async def _find_or_create(request: Request) -> Entry | None:

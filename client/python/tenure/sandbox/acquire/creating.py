@@ -13,8 +13,8 @@ from tenure.sandbox.registry import NS_PER_MS, Entry
 
 
 async def create(request: Request, recorded: set[str]) -> Entry | None:
-    """None: try again. The lease is under a marker, the backend has gone away, or a gateway with
-    another specification was first; a second such answer is the backend's fault."""
+    """None: try again. The lease is under a marker, the slot or the backend has gone away, or a
+    gateway with another specification was first; a second such answer is the backend's fault."""
     pool, plan = request.pool, request.plan
     with pool.registry.keeping_place():
         if not pool.registry.keeper.holds(request.id) and not await _take_back(request):
@@ -39,12 +39,16 @@ async def create(request: Request, recorded: set[str]) -> Entry | None:
 
 async def _take_back(request: Request) -> bool:
     """The gateway that took the lease may have created the sandbox. So an acquire that is
-    given up during this take leaves the slot alone."""
+    given up during this take leaves the slot alone. That gateway may also have stopped the
+    sandbox again, and freed the slot."""
     request.check_wanted()
-    token = await take(request)
+    quota = request.pool.quota
+    may_create = await take(request) is not None
+    if may_create and quota.is_on:
+        may_create = await quota.has_slot(request.id)
     if not request.is_wanted():
         request.slot.leave_alone()
-    return token is not None
+    return may_create
 
 
 async def _call_backend(request: Request) -> Instance | None:
@@ -57,7 +61,8 @@ async def _call_backend(request: Request) -> Instance | None:
         )
     except BackendError as error:
         if is_unknown := may_take_effect(error):
-            pool.registry.expect(request.id, pool.quota.ttl_ms)
+            await pool.quota.expect(request.id)
+        called_ns = now_ns()
         try:  # it may exist all the same
             if (partial := await pool.backend.find(request.id)) is not None:
                 request.created = register(request, partial)
@@ -65,7 +70,7 @@ async def _call_backend(request: Request) -> Instance | None:
                 request.slot.note_nothing_created()
         except BackendError as second_error:
             if is_unreachable(second_error):
-                await request.await_backend(error)
+                await request.await_backend(error, called_ns)
                 return None
         await pool.planner.negotiate()  # it may have refused a contract that is outdated
         raise

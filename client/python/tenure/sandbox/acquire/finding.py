@@ -32,7 +32,8 @@ async def take(request: Request) -> int | None:
         request.check_time("it is being stopped")
     elif entry is not None:
         entry.end_take(had_break=is_in_doubt or not outcome.held_before)
-    return outcome.token if outcome.ok else None
+    request.token = outcome.token if outcome.ok else None
+    return request.token
 
 
 async def find(request: Request) -> Instance | None:
@@ -40,13 +41,17 @@ async def find(request: Request) -> Instance | None:
     registry, since_ns = request.pool.registry, request.budget.began_ns
     entry, request.step = registry.entries.get(request.id), "the backend"
     while True:
+        called_ns = now_ns()
         try:
             found = await request.pool.health.check(request.id, since_ns)
             break
         except BackendError as error:
-            await request.await_backend(error)
+            await request.await_backend(error, called_ns)
             since_ns = now_ns()
     if entry is not None and not entry.is_for(found):
+        # Another gateway may have taken and stopped it since our take, and has reported that.
+        if not (entry.may_be_stopped or await request.pool.stopper.has_lease(entry, request.token)):
+            entry.excuse_end()
         registry.note_gone(entry)
         await registry.end_turns(entry)
         request.slot.note_predecessor_gone(has_successor=found is not None)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import Awaitable, Callable
 
+from tenure import now_ns
 from tenure.sandbox.budget import Budget
 from tenure.sandbox.config import Config
 from tenure.sandbox.ends import EndReason
@@ -15,7 +17,7 @@ from tenure.sandbox.eviction import Evictor
 from tenure.sandbox.fleet import FleetBackend
 from tenure.sandbox.handover import Handovers
 from tenure.sandbox.health import HealthChecker
-from tenure.sandbox.outage import Outage
+from tenure.sandbox.outage import Downtime, Outage
 from tenure.sandbox.peers import Peers
 from tenure.sandbox.planner import Plan, Planner
 from tenure.sandbox.quota import Quota, Slot
@@ -54,7 +56,9 @@ class Request:
     budget: Budget
     plan: Plan = field(init=False)
     turn: TurnLease = field(init=False)
+    token: int | None = None  # of its last take
     slot: Slot = field(default_factory=Slot)
+    downtime: Downtime = field(default_factory=lambda: Downtime(Counter()))
     step: str = "its specification"  # what it waits for
     is_cancelled: bool = False
     pause_s: float = PAUSE_S_MIN
@@ -86,21 +90,27 @@ class Request:
         self.pause_s = min(2 * self.pause_s, _PAUSE_S_MAX)
         self.check_wanted()
 
-    async def await_backend(self, error: BackendError) -> None:
-        """Returns when the failed call is to be repeated, or raises its error."""
-        self.step = f"the backend ({error})"
-        await self.pool.outage.wait(error, self.budget.start_ns(), self.check_wanted)
+    async def await_backend(self, error: BackendError, called_ns: int) -> None:
+        """Returns when the call that has failed is to be repeated, or raises its error."""
+        self.step, failed_ns = f"the backend ({error})", now_ns()
+        self.downtime.add(error, called_ns)
+        began_ns = max(self.budget.start_ns(), failed_ns - self.downtime.spent_ns(error))
+        try:
+            await self.pool.outage.wait(error, began_ns, self.check_wanted)
+        finally:
+            self.downtime.add(error, failed_ns)
 
     async def insist(self, call: Callable[[], Awaitable[object]]) -> bool:
         """Repeats a call until the backend answers. False: it has done so at once."""
         was_away = False
         while True:
+            called_ns = now_ns()
             try:
                 await call()
                 return was_away
             except BackendError as error:
                 was_away = True
-                await self.await_backend(error)
+                await self.await_backend(error, called_ns)
 
     def too_slow(self) -> BusyError:
         return BusyError(

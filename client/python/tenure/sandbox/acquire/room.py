@@ -62,7 +62,8 @@ async def _evict(request: Request, eviction: Awaitable[bool]) -> bool:
     """False: the eviction has found nothing to stop.
 
     A stop that fails still costs its sandbox, because the stop record stays. So after an outage
-    of the backend the same stop is repeated, and other failures are tried only slowly.
+    of the backend the same stop is repeated. After other failures the next sandbox is tried: the
+    first at once, and further ones slowly, for as long as the acquire may wait.
     """
     pool, earlier, step = request.pool, set(request.pool.registry.stuck), request.step
     while True:
@@ -74,7 +75,10 @@ async def _evict(request: Request, eviction: Awaitable[bool]) -> bool:
         was_away = await request.insist(lambda: pool.backend.find(request.id))
         request.step = step
         if not was_away:
-            await asyncio.sleep(0 if is_first else _SLOT_WAIT_MS / 1000)
+            if not is_first:
+                if (left_ms := request.budget.wait_left_ns() // NS_PER_MS) <= 0:
+                    raise request.failed_stop
+                await asyncio.sleep(min(left_ms, _SLOT_WAIT_MS) / 1000)
             return True
         # Another acquire may have repeated this one's stop, and left its own.
         eviction = pool.evictor.repeat(sorted(pool.registry.stuck, key=earlier.__contains__))
