@@ -7,7 +7,7 @@ import pytest
 
 from engines import docker
 from harness import check, wait_until
-from tenure.sandbox import NotReadyError, Spec
+from tenure.sandbox import Config, NotReadyError, Spec, http_client
 from test_containers import Bed, error_of, perl, state_of
 
 PIDS_LIMIT = 32
@@ -54,6 +54,25 @@ def case_a_container_that_exits_at_once_is_not_handed_out(options):
             check(message.endswith("exit code 7; its last lines:\n  \\x1b[2J\n    more"),
                   repr(message))
         check(not bed.engine.containers(), "the dead container is still there")
+
+
+@pytest.mark.engine
+def case_the_reaper_waits_for_no_server_of_a_single_use(monkeypatch):
+    async def probed(instance, path):
+        probes.append(instance.id)
+        return await original(instance, path)
+
+    probes, original = [], http_client.probed
+    with Bed() as bed:
+        pool = bed.pool(Config(reconcile_interval_ms=600_000))
+        turns = [pool.acquire("alice") for _ in range(16)]
+        docker("kill", "--signal=STOP", *bed.engine.containers())
+        monkeypatch.setattr(http_client, "probed", probed)
+        for turn in turns:
+            turn.release()
+        pool.reap()
+        check(not probes, f"the reaper has waited for {len(probes)} servers that hang")
+        check(not bed.engine.containers(), "a container is still there")
 
 
 @pytest.mark.engine
