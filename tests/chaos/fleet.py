@@ -112,6 +112,7 @@ class Fleet:
             "volumes": {f"data-{one.number}": {} for one in self.extra}}))
         self.set(COMPOSE_PROJECT_NAME=self.folder.name,
                  DOCKER_GID=os.stat("/var/run/docker.sock").st_gid,
+                 SANDBOX_KEY=os.urandom(32).hex(),
                  **{f"GATEWAY_{one.number}_PORT": one.port for one in self.nodes})
         self.compose("run", "-T", "--rm", "--entrypoint", "tenure", "gateway-1",
                      "cluster", "secret", "/etc/tenure/secret")
