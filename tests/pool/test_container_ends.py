@@ -81,8 +81,8 @@ def case_only_with_an_init_do_commands_outlast_the_pids_limit(has_init):
     """The host's `sleep` needs no library that perl lacks."""
     sleep = f"--mount=type=bind,source={shutil.which('sleep')},target=/sleep,readonly"
     with Bed() as bed:
-        pool = bed.pool(spec=lambda *_: Spec(options={"pids_limit": PIDS_LIMIT}), port=None, network=None,
-                        command=["/sleep", "infinity"],
+        pool = bed.pool(spec=lambda *_: Spec(options={"pids_limit": PIDS_LIMIT}), port=None,
+                        network=None, command=["/sleep", "infinity"],
                         run_args=["--network=none", sleep, *["--init"] * has_init])
         with pool.turn("alice", "chat") as turn:
             done, failure = 0, ""

@@ -268,7 +268,7 @@ def need_the_hosts_network():
 
 def an_internal_network_needs_no_port_and_a_stop_can_be_graceful(bed):
     need_the_hosts_network()
-    network = make_network(bed, "--internal")
+    network = make_network(bed, "--internal", "--opt=com.docker.network.bridge.enable_icc=false")
     handler = '$SIG{TERM} = sub { open(F, ">/mnt/shared/bye"); exit };'
     layout = Layout(bed.folder)
     pool = bed.pool(spec=layout, network=network, stop_timeout_ms=60_000,
