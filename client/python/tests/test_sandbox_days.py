@@ -65,9 +65,3 @@ def test_a_seed_repeats_its_history(seed):
 def test_the_stop_of_a_successor_without_incarnations_is_reported_once(seed):
     history = search(seed, 1, "--history")
     assert history.count(" ended (") == history.count("): stopped") > 1
-
-
-def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_reported_once():
-    history = search(1451, 1, "--history")
-    assert "<== reset 45 s" in history and "adopted sandbox a1d30" in history
-    assert "(vanished)" not in history

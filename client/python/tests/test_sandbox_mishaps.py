@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from fleet_bed import RECONCILE_MS, Fleet
+from fleet_bed import GRACE_MS, RECONCILE_MS, Fleet
 from sandbox_bed import ID, PAIR, fails, warm
 from tenure import State, aio
-from tenure.sandbox import EndReason, MemoryBackend, Spec
+from tenure.sandbox import BackendError, EndReason, MemoryBackend, Spec
 
 
 @pytest.fixture
@@ -96,6 +96,19 @@ async def test_a_sandbox_that_is_destroyed_during_its_check_has_not_vanished(fle
     fleet.backend.before["find"] = end_it
     await pool.acquire(*PAIR)
     assert pool.end_counts[EndReason.VANISHED] == (not is_destroyed)
+
+
+async def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_reported_once(world, fleet):
+    pool = await fleet.pool()
+    await warm(pool)
+    fleet.backend.before["stop"] = fails(ConnectionResetError())
+    with pytest.raises(BackendError):
+        await pool.destroy(*PAIR)
+    await world.at(2 * GRACE_MS)
+    assert await fleet.owner()
+    del fleet.backend.instances[ID]
+    await world.at(3 * GRACE_MS)
+    assert (pool.end_counts[EndReason.DESTROYED], pool.end_counts[EndReason.VANISHED]) == (1, 0)
 
 
 @pytest.mark.parametrize("is_overtaken", [True, False])
