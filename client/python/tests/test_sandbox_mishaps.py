@@ -8,6 +8,7 @@ from fleet_bed import GRACE_MS, RECONCILE_MS, Fleet
 from sandbox_bed import ID, PAIR, fails, warm
 from tenure import State, aio
 from tenure.sandbox import BackendError, EndReason, MemoryBackend, Spec
+from tenure.sandbox.health import RECORD_OWNER
 
 
 @pytest.fixture
@@ -98,7 +99,10 @@ async def test_a_sandbox_that_is_destroyed_during_its_check_has_not_vanished(fle
     assert pool.end_counts[EndReason.VANISHED] == (not is_destroyed)
 
 
-async def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_reported_once(world, fleet):
+@pytest.mark.parametrize("has_record", [True, False], ids=["record", "restored"])
+async def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_no_vanishing(
+    world, fleet, has_record
+):
     pool = await fleet.pool()
     await warm(pool)
     fleet.backend.before["stop"] = fails(ConnectionResetError())
@@ -106,9 +110,12 @@ async def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_reported_once(
         await pool.destroy(*PAIR)
     await world.at(2 * GRACE_MS)
     assert await fleet.owner()
-    del fleet.backend.instances[ID]
+    stopped = fleet.backend.instances.pop(ID)
+    if not has_record:
+        await fleet.peer.release(f"stopping/{ID}/{stopped.incarnation}", owner=RECORD_OWNER)
     await world.at(3 * GRACE_MS)
-    assert (pool.end_counts[EndReason.DESTROYED], pool.end_counts[EndReason.VANISHED]) == (1, 0)
+    assert pool.end_counts[EndReason.DESTROYED] == has_record
+    assert not pool.end_counts[EndReason.VANISHED]
 
 
 @pytest.mark.parametrize("is_overtaken", [True, False])
