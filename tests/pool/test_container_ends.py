@@ -57,6 +57,15 @@ def case_a_container_that_exits_at_once_is_not_handed_out(options):
 
 
 @pytest.mark.engine
+def case_an_early_exit_is_the_same_error_if_the_engine_removes_the_container():
+    with Bed() as bed:
+        pool = bed.pool(command=["/perl", "-e", "exit 7"], port=None, run_args=["--rm"])
+        for _ in range(3):
+            message = error_of(NotReadyError, lambda: pool.acquire("alice", "chat"))
+            check("exited during start-up" in message, message)
+
+
+@pytest.mark.engine
 def case_the_reaper_waits_for_no_server_of_a_single_use(monkeypatch):
     async def probed(instance, path):
         probes.append(instance.id)

@@ -72,6 +72,8 @@ async def _call_backend(request: Request) -> Instance | None:
             if is_unreachable(second_error):
                 await request.await_backend(error, called_ns)
                 return None
+        if isinstance(error.__cause__, NotReadyError):  # it has left nothing to wait for
+            raise NotReadyError(str(error)) from error
         await pool.planner.negotiate()  # it may have refused a contract that is outdated
         raise
     except IdentityError:  # another fleet has just created it
