@@ -119,6 +119,22 @@ async def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_no_vanishing(
 
 
 @pytest.mark.parametrize("is_overtaken", [True, False])
+async def test_a_stop_that_outlasts_its_marker_is_reported_once(fleet, is_overtaken):
+    async def lose_the_marker(_):
+        del fleet.backend.before["stop"]
+        await fleet.peer.release(ID, owner=await fleet.owner())
+        await asyncio.sleep(2)
+        if is_overtaken:
+            await other.destroy(*PAIR)
+
+    pool, other = await fleet.pool(), await fleet.pool()
+    await warm(pool)
+    fleet.backend.before["stop"] = lose_the_marker
+    await pool.destroy(*PAIR)
+    assert sum(one.end_counts[EndReason.DESTROYED] for one in (pool, other)) == 1
+
+
+@pytest.mark.parametrize("is_overtaken", [True, False])
 async def test_a_stop_after_a_break_is_reported_once_without_a_lookup(
     fleet, monkeypatch, is_overtaken
 ):
