@@ -99,7 +99,7 @@ def main() -> None:
     parser.add_argument("--socket", help="of the node; default: $TENURE_SOCKET")
     parser.add_argument("--name", default="example", help="of the pool and its namespace")
     parser.add_argument("--sandbox-port", type=int, default=8080, help="inside the container")
-    parser.add_argument("--network", help="of the containers; it should keep them apart")
+    parser.add_argument("--network", required=True, help="that keeps the containers apart")
     parser.add_argument("--ttl-ms", type=int, default=6000, help="also the grace")
     parser.add_argument("--idle-ms", type=int, default=30_000)
     parser.add_argument("--root", help="a directory for the workspaces, which outlive containers")

@@ -22,13 +22,13 @@ def run_words(tmp_path, monkeypatch):
         monkeypatch.delenv(f"{name.lower()}_proxy", raising=False)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
 
-    def run(spec=Spec(), proxies=None, version="Docker", engine=ENGINE, **options):
+    def run(spec=Spec(), proxies=None, version="Docker", engine=ENGINE, wrapper=(), **options):
         (tmp_path / "config.json").write_text(json.dumps({"proxies": proxies}))
         (program := tmp_path / "docker").write_text(
             f'#!/bin/sh\ncase $1 in --version) echo {version};; context) echo {engine};;\n'
             '*) echo "$@" >$0.run; exit 1;; esac')
         program.chmod(0o755)
-        backend = DockerBackend("image", docker=[str(program)], **options)
+        backend = DockerBackend("image", docker=[*wrapper, str(program)], **options)
         for _ in range(2):
             with pytest.raises(BackendError):
                 asyncio.run(backend.create(ID, IDENTITY, spec=spec))
@@ -69,6 +69,11 @@ def test_each_way_to_choose_a_network(run_words, monkeypatch, options, in_spec, 
 def test_a_proxy_of_the_host_loses_its_login_with_one_warning(run_words, caplog, proxies, expected):
     assert [word for word in run_words(proxies=proxies) if "--env" in word] == expected
     assert len(caplog.records) == bool(expected) and "p@ss" not in caplog.text
+
+
+def test_a_wrapper_gets_no_proxy_from_a_configuration_that_it_may_not_use(run_words):
+    words = run_words(proxies={"default": {"httpsProxy": LOGIN}}, wrapper=["env"])
+    assert [one for one in words if "--env" in one] == ["--env=HTTPS_PROXY=", "--env=https_proxy="]
 
 
 def test_an_engine_behind_ssh_has_the_default_proxies(run_words):

@@ -231,3 +231,16 @@ async def test_a_crowd_on_three_gateways_never_exceeds_a_limit(bed):
 def test_a_wrong_limit_is_refused(field, value):
     with pytest.raises(tenure.InvalidError, match=field):
         dataclasses.replace(Config(), **{field: value})
+
+
+@async_face
+async def test_a_create_without_an_answer_keeps_no_slot_once_a_later_one_has_succeeded(bed):
+    pool = impatient(bed, user_capacity=1)
+    bed.backend.before["create"] = fails(ConnectionResetError())
+    with pytest.raises(BackendError):
+        await pool.acquire(*PAIR)
+    del bed.backend.before["create"]
+    await warm(pool)
+    bed.backend.instances.clear()
+    await pool.reconcile()
+    assert used(bed) == 0

@@ -171,6 +171,19 @@ def test_single_uses_are_stopped_although_a_check_hangs(hanging):
     play(scene)
 
 
+def test_a_slow_list_does_not_hide_the_death_of_a_single_use():
+    async def scene(bed):
+        pool = bed.pool()
+        turn = await pool.acquire("alice")
+        bed.backend.before["listed"] = hang
+        bed.backend.change(turn.id, health=Health.DEAD)
+        await turn.release()
+        await pool.reap()
+        assert reasons(pool) == {"died": 1}
+
+    play(scene)
+
+
 @pytest.mark.parametrize("stop", [True, "last"])
 def test_a_shutdown_reports_a_death_that_no_pass_has_seen(stop):
     async def scene(bed):

@@ -109,3 +109,16 @@ async def test_acquires_that_meet_do_not_take_each_other_for_a_turn(bed):
     gate.is_open = True
     instances = {turn.instance for turn in await turns}
     assert instances == set(bed.backend.instances.values()) and instances.pop().url == "new"
+
+
+@async_face
+async def test_an_acquire_does_not_wait_for_a_turn_that_is_no_longer_new(bed):
+    old, busy, other = [await started(bed, name) for name in ("old", "new", "new")]
+    await warm(old)
+    turn = await busy.acquire(*PAIR)
+    await old.shutdown(stop="last")
+    bed.clock.advance(1000)
+    reads, read = [], other._stopper.turn_ages_ms
+    other._stopper.turn_ages_ms = lambda key: reads.append(key) or read(key)
+    assert (await warm(other)).instance == turn.instance
+    assert len(reads) == 1

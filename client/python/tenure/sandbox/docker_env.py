@@ -80,8 +80,10 @@ class HostProxies:
             return ["--http-proxy=false"]
         urls = await self._configured_with_login(names)
         self._warn(list(urls))
+        # A wrapper or Podman may not use that configuration, so it must not get a proxy from it.
+        is_wrapped = os.path.basename(self._docker[0]) != "docker"
         return [
-            f"--env={spelling}=" + _LOGIN.sub(r"\1", url)
+            f"--env={spelling}=" + ("" if is_wrapped else _LOGIN.sub(r"\1", url))
             for name, url in urls.items() for spelling in (name, name.lower())
         ]
 

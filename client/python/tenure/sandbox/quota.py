@@ -142,6 +142,12 @@ class Quota:
                 key = _expected_key(sandbox_id)
                 await self._client.claim(key, ttl_ms=self.ttl_ms, owner=RECORD_OWNER)
 
+    async def note_created(self, sandbox_id: str) -> None:
+        """An earlier create without an answer can no longer add a sandbox of that id."""
+        if self.is_on:
+            with contextlib.suppress(TenureError):  # its TTL ends the record
+                await self._client.release(_expected_key(sandbox_id), owner=RECORD_OWNER)
+
     async def release(self, sandbox_id: str, token: int | None = None) -> None:
         """Frees the slot of a sandbox that has been stopped."""
         if self.is_on:

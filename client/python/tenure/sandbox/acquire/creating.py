@@ -34,6 +34,7 @@ async def create(request: Request, recorded: set[str]) -> Entry | None:
     pool.registry.ends.confirm_predecessor(instance, recorded)
     entry.spec_digest, entry.user = plan.spec.digest, plan.user
     _log.info("created sandbox %s", request.id)
+    await pool.quota.note_created(request.id)
     return entry
 
 

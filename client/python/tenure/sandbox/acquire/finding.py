@@ -115,12 +115,14 @@ async def _is_outdated(request: Request, entry: Entry) -> bool:
 
 async def _replace_unless_used(request: Request, entry: Entry) -> None:
     """A rollout must not make an acquire wait for a turn. But another acquire holds a turn's lease
-    too, until it gets here. Without a short wait for that, both would hand the sandbox out."""
-    stopper, end_ns = request.pool.stopper, now_ns() + _RIVAL_WAIT_MS * NS_PER_MS
+    too, until it gets here. Without a short wait while that lease is new, both would hand the
+    sandbox out."""
+    stopper, budget = request.pool.stopper, request.budget
+    end_ns = now_ns() + min(_RIVAL_WAIT_MS, budget.left_s() * 1000 / 2) * NS_PER_MS
     await request.turn.end()
     request.step = "the stop of a sandbox of an earlier revision"
-    while await stopper.has_turns_elsewhere(request.id):
-        if now_ns() >= end_ns or request.budget.wait_left_ns() <= 0:
+    while ages_ms := await stopper.turn_ages_ms(request.id):
+        if max(ages_ms) >= _RIVAL_WAIT_MS or now_ns() >= end_ns or budget.wait_left_ns() <= 0:
             request.joins_turn = True
             return
         await request.pause()
