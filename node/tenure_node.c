@@ -24,6 +24,7 @@
 #include "node/api/native/inproc.h"
 #include "node/cluster/base/context.h"
 #include "node/config/options.h"
+#include "node/embedded_stop.h"
 #include "node/os/exit_hook.h"
 #include "node/os/process.h"
 #include "node/server/node.h"
@@ -59,6 +60,7 @@ struct tenure_node {
     /* The running node. Only the node's thread writes this field and the ones below it. */
     struct node *core;
     struct inproc *direct;
+    struct embedded_stop *joint_stop;
     uv_async_t bell;
     char why[LOG_LINE_LEN_MAX + 1]; /* the last error that was logged */
 };
@@ -134,7 +136,17 @@ struct tenure_client *tenure_node_client(struct tenure_node *node,
     struct tenure_client *client = NULL;
     given.socket = node->config.socket;
     (void)client_create_with(inproc_io(node->direct), &given, &client, out_failure);
+    if (client != NULL) {
+        embedded_stop_attach(node->joint_stop, client);
+    }
     return client;
+}
+
+void tenure_node_announce_stop(struct tenure_node *node)
+{
+    if (node != NULL) {
+        embedded_stop_announce(node->joint_stop);
+    }
 }
 
 bool tenure_node_stop(struct tenure_node *node)
@@ -142,8 +154,11 @@ bool tenure_node_stop(struct tenure_node *node)
     if (node == NULL || node->pid != getpid()) {
         return true;
     }
-    (void)pthread_mutex_lock(&node->mutex);
     atomic_store(&node->stops, true);
+    if (node->joint_stop != NULL) {
+        embedded_stop_finish(node->joint_stop);
+    }
+    (void)pthread_mutex_lock(&node->mutex);
     if (node->phase == PHASE_RUNNING) {
         (void)uv_async_send(&node->bell);
     }
@@ -262,6 +277,7 @@ static void open_ways_in(struct tenure_node *node)
     node->bell.data = node;
     loop_add_turn_end(loop, on_turn_end, node);
     node->direct = inproc_create(loop, node_api(node->core));
+    node->joint_stop = embedded_stop_create(inproc_io(node->direct), node->config.socket);
 }
 
 static void close_ways_in(struct tenure_node *node)

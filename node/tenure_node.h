@@ -103,9 +103,23 @@ TENURE_NODE_API struct tenure_client *tenure_node_client(struct tenure_node *nod
                                                          const struct tenure_options *options,
                                                          struct tenure_failure *out_failure);
 
+/* Tells the cluster that this program has begun to shut down, and still needs a quorum. Voters that
+ * are embedded, or run under `tenure run`, then put off their own stop until this program calls
+ * tenure_node_stop(), for up to 90 s. Call it first in your shutdown, before you wait for work to
+ * end. While tenure_client_shutdown() stops sandboxes, it announces that by itself.
+ *
+ * Returns at once. Any thread may call it, but no signal handler. Does nothing if `node` is NULL,
+ * or in a forked child. */
+TENURE_NODE_API void tenure_node_announce_stop(struct tenure_node *node);
+
 /* Stops the node: hands over its vote and leadership, answers pending calls, and frees the node.
  * With a working disk this takes a few seconds at most. Afterwards nothing writes to the data
  * directory, and a node may be started there again.
+ *
+ * Before that, a voter that is not the only member stays while other processes announce a shutdown:
+ * for at least 1 s and at most 90 s from tenure_node_announce_stop(), or else from this call. It
+ * gives up after 5 s without a quorum. It stays for other nodes of this process only while a
+ * tenure_client_shutdown() runs, so one thread can stop them in turn.
  *
  * Returns false if the node has failed, before or during this call, or if its disk does not answer.
  * It is then not freed (see TENURE_NODE_END_FAILED), and writes that it had begun may still finish,

@@ -210,11 +210,21 @@ static struct lease_set_entry **list_held(const struct lease_set *lease_set, siz
     return leases;
 }
 
+/* Tells an embedded node, which has the voters stay until the sandboxes are stopped. */
+static void tell_host(const struct ending *ending, int change)
+{
+    struct client_host *host = ending->client->host;
+    if (host != NULL && ending->how->stop != NULL) {
+        host->on_shutdown(host, change);
+    }
+}
+
 /* Stops the keeper, then releases or tears down its leases. Returns false if its threads did not
  * stop before the deadline. */
 static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
 {
     size_t count = 0;
+    tell_host(ending, 1);
     bool stopped = keeper_stop(keeper, ending->end_ns);
     keeper_lock(keeper);
     struct lease_set_entry **leases = list_held(&keeper->lease_set, &count);
@@ -228,6 +238,7 @@ static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
             tear_down(ending, leases[i]);
         }
     }
+    tell_host(ending, -1);
     free(leases);
     return stopped;
 }

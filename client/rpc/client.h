@@ -20,8 +20,17 @@ struct pooled_conn;
 struct remote;
 struct remote_need;
 
+/* What an embedded node wants to know of its clients. */
+struct client_host {
+    /* Called with 1 before tenure_client_shutdown() stops sandboxes, and with -1 afterwards. */
+    void (*on_shutdown)(struct client_host *host, int change);
+    void (*on_release)(struct client_host *host); /* the client is being destroyed */
+};
+
 struct tenure_client {
     const struct io *io;
+    /* NULL unless the client comes from tenure_node_client(). */
+    struct client_host *host;
     char *socket;          /* a path, or a URL */
     struct remote *remote; /* NULL unless `socket` is a URL; `io` is then its io */
     char *ns;

@@ -35,9 +35,10 @@ BELOW = {
     "client/rpc": ["client/rpc/remote"],
     "client/keeper": ["client/rpc", "client/lease"],
     "client/findings": ["client"],
+    "client/stop": ["client/rpc/base"],
     "client/cli": ["client/findings", "fsm/base"],
     "client/cli/hold": ["client/cli"],
-    "client/cli/run": ["client/cli"],
+    "client/cli/run": ["client/cli", "client/stop"],
     "client/cli/commands": ["client/cli/hold", "client/cli/run"],
 
     "node/os": ["fsm/codec"],
@@ -67,7 +68,7 @@ BELOW = {
     "node/lua": ["node/api/resp/core"],
     "node/server": ["node/api/native", "node/api/resp", "node/api/dashboard", "node/api/json",
                     "node/cluster", "raft/recovery"],
-    "node": ["node/server"],
+    "node": ["node/server", "client/stop"],
 }
 
 # (headers, the only files outside their own top folder that may include them); the first row that
@@ -78,6 +79,7 @@ FACES = [
     (r"raft/timing/timeouts\.h", r"node/.*"),
     (r"raft/.*", r""),
     (r"client/rpc/base/(process|time_namespace)\.h", r"node/api/.*"),
+    (r"client/rpc/client\.h", r"node/(tenure_node|embedded_stop)\.c|node/api/native/inproc\.[ch]"),
     (r"client/rpc/.*", r"node/tenure_node\.c|node/api/native/inproc\.[ch]"),
     (r"fsm/(base/\w+|codec/types|codec/access_role)\.h", r".*"),
     (r"fsm/codec/(command|operations|policy|result|changes)\.h", r"(raft|node)/.*"),

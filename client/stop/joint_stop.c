@@ -1,10 +1,16 @@
-/* The lease's key is the client's owner name, which is unique to this process. */
-#include "client/cli/run/joint_stop.h"
+/* The lease's key is the client's owner name, which is unique to this node. */
+#include "client/stop/joint_stop.h"
 
 #include <poll.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
+
+#include "client/rpc/base/sleeper.h"
+#include "client/tenure_admin.h"
+#include "fsm/base/status.h"
+#include "fsm/base/units.h"
+#include "fsm/codec/types.h"
 
 #define NAMESPACE "tenure.run"
 /* A voter stays at least this long after its shutdown began, because the signals of a joint stop do
@@ -22,6 +28,8 @@
 #define CALL_MS  1000u
 /* How long a write may take in a cluster with slow disks. */
 #define WRITE_MS_MAX 4000u
+/* How many announcements a voter reads. It must exceed the number that the voter ignores. */
+#define LIST_LIMIT 100u
 
 /* The `reason` in the status of a node that has received a stop signal. */
 #define REASON_STOPPING "this node is shutting down"
@@ -34,9 +42,37 @@ enum node_state {
     NODE_STATE_WRITABLE,
 };
 
+static void end_announcer(struct joint_stop *stop);
+
+static uint64_t ms_until(uint64_t end_ns)
+{
+    return sub_or_zero_u64(end_ns, tenure_now_ns()) / NS_PER_MS;
+}
+
+static void notify(const struct joint_stop *stop, const char *what, const char *detail)
+{
+    if (stop->on_notice != NULL) {
+        stop->on_notice(what, detail);
+    }
+}
+
+/* Returns a field of the node's status. An absent field has the number 0 and an empty text. */
+static struct tenure_field status_field(const struct tenure_reply *status, const char *name)
+{
+    struct tenure_field field = {0};
+    for (size_t i = 0; i < status->field_count; i++) {
+        if (strcmp(status->fields[i].name, name) == 0) {
+            field = status->fields[i];
+        }
+    }
+    field.text = field.text == NULL ? "" : field.text;
+    return field;
+}
+
 void joint_stop_begin(struct joint_stop *stop)
 {
     if (!joint_stop_is_active(stop)) {
+        end_announcer(stop);
         stop->begin_ns = tenure_now_ns();
     }
 }
@@ -64,7 +100,7 @@ static uint64_t claim(struct joint_stop *stop)
     tenure_reply_free(reply);
     stop->refused = error == TENURE_ERROR_DENIED;
     if (stop->refused) {
-        complain("the voters will not wait for this shutdown", failure.message);
+        notify(stop, "the voters will not wait for this shutdown", failure.message);
     }
     return granted ? began_ns + RENEW_NS : tenure_now_ns() + RETRY_NS;
 }
@@ -75,7 +111,8 @@ static void *announce(void *ctx)
 {
     struct joint_stop *stop = ctx;
     struct pollfd end = {.fd = stop->end_fd, .events = POLLIN};
-    while (!stop->refused && poll(&end, 1, (int)ms_until(claim(stop))) <= 0) {
+    while (!stop->refused && joint_stop_is_active(stop) &&
+           poll(&end, 1, (int)ms_until(claim(stop))) <= 0) {
     }
     return NULL;
 }
@@ -84,7 +121,7 @@ static void start_announcer(struct joint_stop *stop)
 {
     stop->end_fd = eventfd(0, EFD_CLOEXEC);
     if (stop->end_fd >= 0) {
-        stop->is_announcing = pthread_create(&stop->announcer, NULL, announce, stop) == 0;
+        stop->is_announcing = sleeper_thread(&stop->announcer, announce, stop);
         if (!stop->is_announcing) {
             (void)close(stop->end_fd);
         }
@@ -113,9 +150,16 @@ uint64_t joint_stop_announce(struct joint_stop *stop)
     return stop->is_announcing ? stop->begin_ns + stop->limit_ns : tenure_now_ns() + RETRY_NS;
 }
 
+void joint_stop_pause(struct joint_stop *stop)
+{
+    end_announcer(stop);
+    stop->was_paused = true;
+    stop->begin_ns = 0;
+}
+
 void joint_stop_withdraw(struct joint_stop *stop)
 {
-    bool was_announcing = stop->is_announcing;
+    bool was_announcing = stop->is_announcing || stop->was_paused;
     end_announcer(stop);
     stop->quorum_ns = tenure_now_ns();
     stop->barrier_ms = CALL_MS;
@@ -127,25 +171,35 @@ void joint_stop_withdraw(struct joint_stop *stop)
     }
 }
 
+/* Only an embedded node ends like this. */
+static bool has_ended_for_good(const struct tenure_failure *failure)
+{
+    return strcmp(failure->status, status_name(STATUS_NODE_ENDED)) == 0 ||
+           strcmp(failure->status, status_name(STATUS_NODE_FAILED)) == 0;
+}
+
 /* Asks the node for its state, and notes whether it sees a quorum. A restart counts as a quorum, so
  * that the node has the whole NO_QUORUM_NS to find one afterwards. */
 static enum node_state probe_node(struct joint_stop *stop)
 {
     const struct tenure_call call = {.deadline_ms = CALL_MS, .cancel_fd = stop->cancel_fd};
     struct tenure_reply *status = NULL;
-    if (tenure_status(stop->client, &call, &status, NULL) != TENURE_ERROR_NONE) {
-        return NODE_STATE_RESTARTING;
+    struct tenure_failure failure;
+    if (tenure_status(stop->client, &call, &status, &failure) != TENURE_ERROR_NONE) {
+        return has_ended_for_good(&failure) ? NODE_STATE_NOT_NEEDED : NODE_STATE_RESTARTING;
     }
     uint64_t now_ns = tenure_now_ns();
-    uint64_t start_ns = now_ns - reply_number(status, "uptime_ms") * NS_PER_MS;
-    bool is_stopping = strcmp(reply_text(status, "reason"), REASON_STOPPING) == 0;
-    bool is_restarted = start_ns > stop->begin_ns && now_ns - start_ns < RESTART_STAY_NS;
-    bool writes = reply_number(status, "write") != 0;
+    uint64_t start_ns = now_ns - status_field(status, "uptime_ms").number * NS_PER_MS;
+    bool is_stopping = strcmp(status_field(status, "reason").text, REASON_STOPPING) == 0;
+    bool is_restarted =
+        stop->may_restart && start_ns > stop->begin_ns && now_ns - start_ns < RESTART_STAY_NS;
+    bool writes = status_field(status, "write").number != 0;
     if (writes || is_stopping || is_restarted) {
         stop->quorum_ns = now_ns;
     }
-    bool is_alone = reply_number(status, "voters") == 1 && reply_number(status, "members") == 1;
-    bool votes = strcmp(reply_text(status, "role"), "voter") == 0;
+    bool is_alone =
+        status_field(status, "voters").number == 1 && status_field(status, "members").number == 1;
+    bool votes = strcmp(status_field(status, "role").text, "voter") == 0;
     tenure_reply_free(status);
     if (is_alone || !votes) {
         return NODE_STATE_NOT_NEEDED;
@@ -160,7 +214,7 @@ static enum node_state probe_node(struct joint_stop *stop)
  */
 static bool pass_barrier(struct joint_stop *stop)
 {
-    uint64_t left_ms = deadline_left_ms(stop->begin_ns + stop->limit_ns);
+    uint64_t left_ms = max_u64(ms_until(stop->begin_ns + stop->limit_ns), DEADLINE_MS_MIN);
     uint64_t deadline_ms = left_ms < stop->barrier_ms ? left_ms : stop->barrier_ms;
     const struct tenure_call call = {
         .ns = NAMESPACE, .deadline_ms = deadline_ms, .cancel_fd = stop->cancel_fd};
@@ -174,13 +228,20 @@ static bool pass_barrier(struct joint_stop *stop)
     return stop->past_barrier;
 }
 
+static bool is_of_another(const struct joint_stop *stop, const char *key)
+{
+    const char *prefix = stop->ignored_prefix;
+    return strcmp(key, tenure_client_owner(stop->client)) != 0 &&
+           (prefix == NULL || strncmp(key, prefix, strlen(prefix)) != 0);
+}
+
 /* Returns false if the node knows of no other shutdown. It reads the node's own table, because the
  * last voter to look has no quorum left. With a quorum, that table must include the barrier. */
 static bool others_may_be_stopping(struct joint_stop *stop, bool has_quorum)
 {
     const struct tenure_call call = {.ns = NAMESPACE,
                                      .stale = true,
-                                     .limit = 2,
+                                     .limit = LIST_LIMIT,
                                      .deadline_ms = CALL_MS,
                                      .cancel_fd = stop->cancel_fd};
     struct tenure_reply *reply = NULL;
@@ -189,13 +250,13 @@ static bool others_may_be_stopping(struct joint_stop *stop, bool has_quorum)
     }
     bool found = false;
     for (size_t i = 0; i < reply->lease_count; i++) {
-        found = found || strcmp(reply->leases[i].key, tenure_client_owner(stop->client)) != 0;
+        found = found || is_of_another(stop, reply->leases[i].key);
     }
     bool lags = has_quorum && reply->index < stop->index;
     tenure_reply_free(reply);
     if (found && !stop->reported) {
         stop->reported = true;
-        complain("the node stays while the commands of other nodes shut down", NULL);
+        notify(stop, "the node stays while the commands of other nodes shut down", NULL);
     }
     return found || lags;
 }
