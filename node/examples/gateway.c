@@ -484,9 +484,9 @@ int main(int argc, char **argv)
     (void)signal(SIGPIPE, SIG_IGN);
     (void)signal(SIGCHLD, SIG_IGN); /* a sandbox that ends leaves no zombie */
 
-    const char **arguments = (const char **)argv + 2; /* the next two, and the node's options */
-    arguments[0] = FORMAT("--data=%s/tenure", argv[1]);
-    arguments[1] = FORMAT("--socket=%s/tenure.sock", argv[1]);
+    argv[2] = format((char[TEXT_MAX]){0}, "--data=%s/tenure", argv[1]);
+    argv[3] = format((char[TEXT_MAX]){0}, "--socket=%s/tenure.sock", argv[1]);
+    const char *const *arguments = (const char *const *)argv + 2; /* and the node's options */
     struct tenure_node_options setup = {.arguments = arguments, .on_log = on_log, .on_end = on_end};
     struct tenure_failure failure;
     struct tenure_node *node = tenure_node_start(&setup, &failure);
