@@ -15,7 +15,7 @@ from tenure.sandbox.registry import NS_PER_MS, Entry
 async def create(request: Request, recorded: set[str]) -> Entry | None:
     """None: try again. The lease is under a marker, the slot or the backend has gone away, or a
     gateway with another specification was first; a second such answer is the backend's fault."""
-    pool, plan = request.pool, request.plan
+    pool, plan, was_empty = request.pool, request.plan, request.slot.is_unused
     with pool.registry.keeping_place():
         if not pool.registry.keeper.holds(request.id) and not await _take_back(request):
             return None
@@ -34,7 +34,8 @@ async def create(request: Request, recorded: set[str]) -> Entry | None:
     pool.registry.ends.confirm_predecessor(instance, recorded)
     entry.spec_digest, entry.user = plan.spec.digest, plan.user
     _log.info("created sandbox %s", request.id)
-    await pool.quota.note_created(request.id)
+    if not was_empty:
+        await pool.quota.note_created(request.id)
     return entry
 
 
