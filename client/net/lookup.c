@@ -3,7 +3,6 @@
 
 #include <netdb.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +11,7 @@
 #include <unistd.h>
 
 #include "client/net/fork_lock.h"
+#include "client/net/thread.h"
 #include "fsm/base/alloc.h"
 
 /* The most threads that wait for a name server at once. Abandoned ones pile up while it is down. */
@@ -83,19 +83,13 @@ void lookup_abandon(struct lookup *lookup)
     }
 }
 
-/* Starts the thread with all signals blocked, so that it takes none of the application's. */
 static bool start_thread(struct lookup *lookup)
 {
     bool allowed = atomic_fetch_add(&thread_count, 1) < THREADS_MAX;
     lookup->fd = allowed ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
     atomic_store(&lookup->references, 2);
-    sigset_t all;
-    sigset_t before;
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     pthread_t thread;
-    bool started = lookup->fd >= 0 && pthread_create(&thread, NULL, run_thread, lookup) == 0;
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    bool started = lookup->fd >= 0 && thread_start(&thread, run_thread, lookup);
     if (started) {
         (void)pthread_detach(thread);
     } else {

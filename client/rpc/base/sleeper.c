@@ -3,12 +3,12 @@
 #include "client/rpc/base/sleeper.h"
 
 #include <poll.h>
-#include <signal.h>
 #include <stddef.h>
 #include <sys/eventfd.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
 
+#include "client/net/thread.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
@@ -60,11 +60,5 @@ void sleeper_wake(struct sleeper *sleeper)
 
 bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx)
 {
-    sigset_t all;
-    sigset_t before;
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int code = pthread_create(out_thread, NULL, run, ctx);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return code == 0;
+    return thread_start(out_thread, run, ctx);
 }

@@ -27,8 +27,7 @@ void sleeper_wake(struct sleeper *sleeper);
  * UINT64_MAX disarms the timer. */
 void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns);
 
-/* Starts a thread with all signals blocked, so that the application's handlers never run on it.
- * Returns false if the thread cannot be created. */
+/* Calls thread_start(). The simulator replaces this function. */
 bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx);
 
 #endif
