@@ -25,6 +25,7 @@
 #include "node/cluster/base/context.h"
 #include "node/config/options.h"
 #include "node/embedded_stop.h"
+#include "node/host_log.h"
 #include "node/os/exit_hook.h"
 #include "node/os/process.h"
 #include "node/server/node.h"
@@ -33,6 +34,10 @@ _Static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
                    (int)TENURE_NODE_END_FAILED == (int)NODE_EXIT_FAILED &&
                    (int)TENURE_NODE_END_REFUSED == (int)NODE_EXIT_REFUSED,
                "what the host is told is what the node says");
+
+/* A node is not ready once its loop has ended no turn for so long. An idle loop ends one every
+ * 300 ms. */
+#define STUCK_NS (2 * NS_PER_S)
 
 enum phase {
     PHASE_STARTING,
@@ -50,12 +55,13 @@ struct tenure_node {
     struct config config;
     pid_t pid;
     pthread_t thread;
+    struct host_log *log;
     pthread_mutex_t mutex;
-    pthread_cond_t changed; /* broadcast when `phase` or `ready` changes */
+    pthread_cond_t changed; /* broadcast when `phase` or `ready_until_ns` changes */
     enum phase phase;
     enum node_exit exit;
-    bool ready;
-    atomic_bool stops; /* tenure_node_stop() has been called */
+    uint64_t ready_until_ns; /* by loop_clock_ns(); 0 if the node is not ready */
+    atomic_bool stops;       /* tenure_node_stop() has been called */
 
     /* The running node. Only the node's thread writes this field and the ones below it. */
     struct node *core;
@@ -63,21 +69,26 @@ struct tenure_node {
     struct embedded_stop *joint_stop;
     uv_async_t bell;
     char why[LOG_LINE_LEN_MAX + 1]; /* the last error that was logged */
+    enum status why_status;         /* its status; STATUS_OK if it names none */
 };
 
 static bool read_arguments(const char *const *arguments, struct config *out_config,
                            struct tenure_failure *out_failure);
 static void say_failure(struct tenure_failure *out_failure, enum status status, const char *text);
+static void say_start_failure(const struct tenure_node *node, struct tenure_failure *out_failure);
 static struct tenure_node *create(const struct tenure_node_options *options);
 static void destroy(struct tenure_node *node);
 static bool wait_for_start(struct tenure_node *node);
+static bool is_ready(const struct tenure_node *node);
 static void *run(void *ctx);
 static void open_ways_in(struct tenure_node *node);
 static void close_ways_in(struct tenure_node *node);
 static void enter(struct tenure_node *node, enum phase phase, enum node_exit code);
+static void report_end(struct tenure_node *node, enum tenure_node_end end);
 static void on_bell(uv_async_t *bell);
 static void on_turn_end(void *ctx, uint64_t now_ns);
-static void on_log(void *ctx, enum log_level level, struct slice line);
+static bool on_log(void *ctx, enum log_level level, struct slice line);
+static void on_error(void *ctx, const struct log_line *line);
 static void on_stuck(void *ctx, enum node_exit code);
 static void hang_up(uv_handle_t *handle, void *arg);
 
@@ -92,18 +103,17 @@ struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
         destroy(node);
         return NULL;
     }
-    if (!sleeper_thread(&node->thread, run, node)) {
+    if (!host_log_create(options, &node->log) || !sleeper_thread(&node->thread, run, node)) {
+        (void)host_log_destroy(node->log);
         destroy(node);
         say_failure(out_failure, STATUS_NO_MEMORY, "can't create a thread for the node");
         return NULL;
     }
     if (wait_for_start(node)) {
+        host_log_flush(node->log);
         return node;
     }
-    bool configured = node->exit != NODE_EXIT_CONFIG;
-    const char *event = strstr(node->why, "event=");
-    say_failure(out_failure, configured ? STATUS_IO : STATUS_INVALID,
-                event == NULL ? "the node did not start" : event);
+    say_start_failure(node, out_failure);
     (void)tenure_node_stop(node);
     return NULL;
 }
@@ -120,10 +130,10 @@ bool tenure_node_ready(struct tenure_node *node, uint64_t wait_ms)
                              .tv_nsec = (long)(ns % NS_PER_S)};
     (void)pthread_mutex_lock(&node->mutex);
     int error = 0;
-    while (!node->ready && node->phase == PHASE_RUNNING && error == 0) {
+    while (!is_ready(node) && node->phase == PHASE_RUNNING && error == 0) {
         error = pthread_cond_timedwait(&node->changed, &node->mutex, &until);
     }
-    bool ready = node->ready && node->phase == PHASE_RUNNING;
+    bool ready = is_ready(node);
     (void)pthread_mutex_unlock(&node->mutex);
     return ready;
 }
@@ -167,13 +177,14 @@ bool tenure_node_stop(struct tenure_node *node)
     }
     bool failed = node->phase == PHASE_FAILED;
     (void)pthread_mutex_unlock(&node->mutex);
+    bool log_ended = host_log_destroy(node->log);
     if (failed) {
         (void)pthread_detach(node->thread);
         return false;
     }
     (void)pthread_join(node->thread, NULL);
     destroy(node);
-    return true;
+    return log_ended;
 }
 
 static bool read_arguments(const char *const *arguments, struct config *out_config,
@@ -208,6 +219,25 @@ static void say_failure(struct tenure_failure *out_failure, enum status status, 
         size_t len = strnlen(text, sizeof out_failure->message - 1);
         memcpy(out_failure->message, text, len);
         out_failure->message[len] = '\0';
+    }
+}
+
+/* Reports the last error that the node has logged, with its status. Two statuses get another error
+ * than in a call: what is in use may become free, and an IO error that is no disk failure means a
+ * wrong path, permission or address. */
+static void say_start_failure(const struct tenure_node *node, struct tenure_failure *out_failure)
+{
+    bool disk_failed = node->exit == NODE_EXIT_FAILED;
+    enum status status = node->why_status;
+    if (status == STATUS_OK) {
+        status = disk_failed ? STATUS_IO : STATUS_INVALID;
+    }
+    const char *event = strstr(node->why, "event=");
+    say_failure(out_failure, status, event == NULL ? "the node did not start" : event);
+    if (out_failure != NULL && status == STATUS_IN_USE) {
+        out_failure->error = TENURE_ERROR_UNAVAILABLE;
+    } else if (out_failure != NULL && status == STATUS_IO && !disk_failed) {
+        out_failure->error = TENURE_ERROR_INVALID;
     }
 }
 
@@ -248,12 +278,19 @@ static bool wait_for_start(struct tenure_node *node)
     return started;
 }
 
+/* Call it with the mutex locked. */
+static bool is_ready(const struct tenure_node *node)
+{
+    return node->phase == PHASE_RUNNING && loop_clock_ns() < node->ready_until_ns;
+}
+
 /* --- the node's thread */
 
 static void *run(void *ctx)
 {
     struct tenure_node *node = ctx;
-    struct node_callbacks callbacks = {.ctx = node, .on_log = on_log, .on_stuck = on_stuck};
+    struct node_callbacks callbacks = {
+        .ctx = node, .on_log = on_log, .on_error = on_error, .on_stuck = on_stuck};
     enum node_exit code = node_create(&node->config, &callbacks, &node->core);
     if (code == NODE_EXIT_STOPPED) {
         open_ways_in(node);
@@ -262,9 +299,7 @@ static void *run(void *ctx)
         enter(node, PHASE_ENDING, code);
         close_ways_in(node);
         node_destroy(node->core);
-        if (!atomic_load(&node->stops) && node->options.on_end != NULL) {
-            node->options.on_end(node->options.ctx, (enum tenure_node_end)code);
-        }
+        report_end(node, (enum tenure_node_end)code);
     }
     enter(node, PHASE_ENDED, code);
     return NULL;
@@ -296,6 +331,15 @@ static void enter(struct tenure_node *node, enum phase phase, enum node_exit cod
     (void)pthread_mutex_unlock(&node->mutex);
 }
 
+/* Calls on_end after the log's last lines, since the host may exit in it. */
+static void report_end(struct tenure_node *node, enum tenure_node_end end)
+{
+    if (!atomic_load(&node->stops) && node->options.on_end != NULL) {
+        host_log_flush_last(node->log);
+        node->options.on_end(node->options.ctx, end);
+    }
+}
+
 static void on_bell(uv_async_t *bell)
 {
     struct tenure_node *node = bell->data;
@@ -306,32 +350,42 @@ static void on_bell(uv_async_t *bell)
 
 static void on_turn_end(void *ctx, uint64_t now_ns)
 {
-    (void)now_ns;
     struct tenure_node *node = ctx;
     if (node_context(node->core)->phase == NODE_PHASE_CLOSING) {
         inproc_end(node->direct, STATUS_NODE_ENDED); /* the API is still there */
     }
-    bool ready = node_is_ready(node->core);
-    if (ready != node->ready) { /* only this thread writes it, so no lock is needed */
+    uint64_t until_ns = node_is_ready(node->core) ? now_ns + STUCK_NS : 0;
+    if (until_ns != node->ready_until_ns) { /* only this thread writes it, so no lock is needed */
         (void)pthread_mutex_lock(&node->mutex);
-        node->ready = ready;
+        node->ready_until_ns = until_ns;
         (void)pthread_cond_broadcast(&node->changed);
         (void)pthread_mutex_unlock(&node->mutex);
     }
 }
 
-static void on_log(void *ctx, enum log_level level, struct slice line)
+static bool on_log(void *ctx, enum log_level level, struct slice line)
 {
     struct tenure_node *node = ctx;
-    char text[LOG_LINE_LEN_MAX + 1];
-    size_t len = min_u64(line.len, sizeof text);
-    memcpy(text, line.base, len);
-    text[len - 1] = '\0'; /* in place of the newline */
-    if (level == LOG_LEVEL_ERROR) {
-        memcpy(node->why, text, len);
-    }
-    if (node->options.on_log != NULL) {
-        node->options.on_log(node->options.ctx, (enum tenure_log_level)level, text);
+    return host_log_write(node->log, level, line);
+}
+
+/* Keeps the error for say_start_failure(), as text whatever the format of the log. */
+static void on_error(void *ctx, const struct log_line *line)
+{
+    struct tenure_node *node = ctx;
+    struct buf text;
+    buf_init(&text, LOG_LINE_LEN_MAX);
+    log_format(line, &text);
+    (void)snprintf(node->why, sizeof node->why, "%.*s", (int)text.len - 1, (const char *)text.base);
+    buf_deinit(&text);
+    node->why_status = STATUS_OK;
+    for (unsigned i = 0; i < line->field_count; i++) {
+        const struct log_field *field = &line->fields[i];
+        for (enum status st = 0; strcmp(field->name, "status") == 0 && st < STATUS_COUNT; st++) {
+            if (slice_equal(field->text, slice_text(status_name(st)))) {
+                node->why_status = st;
+            }
+        }
     }
 }
 
@@ -345,9 +399,7 @@ static void on_stuck(void *ctx, enum node_exit code)
         enter(node, PHASE_ENDING, code);
         uv_walk(loop_uv(node_context(node->core)->loop), hang_up, NULL);
         inproc_end(node->direct, STATUS_NODE_FAILED);
-    }
-    if (started && !atomic_load(&node->stops) && node->options.on_end != NULL) {
-        node->options.on_end(node->options.ctx, TENURE_NODE_END_FAILED);
+        report_end(node, TENURE_NODE_END_FAILED);
     }
     enter(node, PHASE_FAILED, code);
     for (;;) {

@@ -52,21 +52,23 @@ enum tenure_log_level {
 
 /* Why a node ended without a call of tenure_node_stop(). Passed to on_end. */
 enum tenure_node_end {
-    TENURE_NODE_END_LEFT = 0, /* the node was asked to leave its cluster, and has left */
+    /* The node was asked to leave its cluster, and has left. All calls of its clients fail from now
+     * on, so their leases are no longer renewed. */
+    TENURE_NODE_END_LEFT = 0,
 
     /* The node must not keep running with its current data directory: it was removed from the
      * cluster, the cluster was recovered without it, or another node has its name. */
     TENURE_NODE_END_REFUSED = 3,
 
-    /* The node's disk or state can no longer be trusted. The node does nothing more, but keeps its
-     * thread, its memory and the lock on its data directory until the process exits. Only a new
-     * process can start a node in that directory again. */
+    /* The node's disk or state can no longer be trusted, or the process had no free descriptor when
+     * the node needed one for its log. The node does nothing more, but keeps its thread, its memory
+     * and the lock on its data directory until the process exits. Only a new process can start a
+     * node in that directory again. */
     TENURE_NODE_END_FAILED = 4,
 };
 
-/* Options of tenure_node_start(). The callbacks run on the node's thread and block it. So they must
- * return quickly, must not call any function of the node or of its clients, and must not take a
- * lock that another thread holds while it starts or stops the node. */
+/* Options of tenure_node_start(). The callbacks must not call any function of the node or of its
+ * clients. They run on different threads, and may overlap if on_log is slow. */
 struct tenure_node_options {
     /* The command-line arguments of tenured(8), without the program name, in a NULL-terminated
      * array. tenure_node_start() copies them. */
@@ -74,22 +76,38 @@ struct tenure_node_options {
 
     void *ctx;
 
-    /* Called with each log line, without its newline. If NULL, log lines are discarded. */
+    /* Called with each log line, without its newline, in order and on a thread of its own. It may
+     * block: the node goes on, queues 1 MiB of lines, and drops and counts the rest. If NULL, log
+     * lines are discarded.
+     *
+     * tenure_node_start(), tenure_node_stop() and on_end wait a few seconds for queued lines, but
+     * not for a call that takes over a second. If that is too short for all lines of a node that
+     * has ended, on_log gets the last three. */
     void (*on_log)(void *ctx, enum tenure_log_level level, const char *line);
 
-    /* Called when the node has ended without a call of tenure_node_stop(). May be NULL. */
+    /* Called when the node has ended without a call of tenure_node_stop(). May be NULL.
+     * tenure_node_stop() waits for it. So it must not block, as on a full standard error, nor take
+     * a lock that another thread holds while it starts or stops the node. */
     void (*on_end)(void *ctx, enum tenure_node_end end);
 };
 
 /* Starts a node, and returns once it has loaded its data directory and is listening. Returns NULL
- * if the node cannot start; nothing is left running then, and `out_failure`, which may be NULL,
- * receives the reason. */
+ * if the node cannot start; nothing is left running then, except a call of on_log that is blocked
+ * and still has `ctx`. `out_failure`, which may be NULL, receives the reason, with the status that
+ * the node logs. Its error says what to do:
+ *
+ *   UNAVAILABLE   try again later: the directory, a port or the socket is taken (status IN_USE),
+ *                 the disk is full (DISK_FULL), or too few descriptors are free (LIMIT)
+ *   INVALID       correct an argument, or the path, permission or address that it names
+ *   INCOMPATIBLE  the directory does not fit this version or this cluster
+ *   INTERNAL      the directory is damaged (CORRUPT), or its disk fails (IO) */
 TENURE_NODE_API struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
                                                       struct tenure_failure *out_failure);
 
 /* Waits up to `wait_ms` for the node to be ready, and returns true if it is. A node is ready when
  * it knows a leader and has caught up with that leader. A node that belongs to no cluster is not
- * ready, nor is one that replaces a voter of --bootstrap-expect and does not vote yet. */
+ * ready, nor is one that replaces a voter of --bootstrap-expect and does not vote yet, nor one
+ * whose thread has been stuck for 2 s. */
 TENURE_NODE_API bool tenure_node_ready(struct tenure_node *node, uint64_t wait_ms);
 
 /* Creates a client like tenure_client_create(), but its calls reach the node without a socket.
@@ -124,7 +142,11 @@ TENURE_NODE_API void tenure_node_announce_stop(struct tenure_node *node);
  * Returns false if the node has failed, before or during this call, or if its disk does not answer.
  * It is then not freed (see TENURE_NODE_END_FAILED), and writes that it had begun may still finish,
  * so leave its directory alone until the process ends. Does nothing and returns true if `node` is
- * NULL, or in a forked child. */
+ * NULL, or in a forked child.
+ *
+ * No callback begins after this has returned. It also returns false if a call of on_log is blocked.
+ * That call may still use `ctx`, so do not free it; and if the call holds a stdio stream, end with
+ * _exit(), since exit() may wait for the stream. The node is freed then, unless it has failed. */
 TENURE_NODE_API bool tenure_node_stop(struct tenure_node *node);
 
 #ifdef __cplusplus

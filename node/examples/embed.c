@@ -17,7 +17,9 @@
  * its own, and each cluster would grant the sandbox. */
 #define _POSIX_C_SOURCE 200809L
 
+#include <poll.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,19 +30,31 @@
 
 #define SIGNAL_FAILED SIGUSR1 /* a callback asks the main thread to exit with 1 */
 
+/* Prints to standard error, unless that is a full pipe: a gateway must not wait for its log. */
+__attribute__((format(printf, 1, 2))) static void say(const char *format, ...)
+{
+    struct pollfd log = {.fd = STDERR_FILENO, .events = POLLOUT};
+    if (poll(&log, 1, 0) == 1 && log.revents == POLLOUT) {
+        va_list values;
+        va_start(values, format);
+        vfprintf(stderr, format, values);
+        va_end(values);
+    }
+}
+
 static void on_log(void *ctx, enum tenure_log_level level, const char *line)
 {
     (void)ctx;
     if (level <= TENURE_LOG_LEVEL_WARN) {
-        fprintf(stderr, "%s\n", line);
+        say("%s\n", line);
     }
 }
 
-/* Runs on the node's thread, which must not stop the node itself. */
+/* Runs on the node's thread, which must neither block nor stop the node itself. */
 static void on_end(void *ctx, enum tenure_node_end end)
 {
     (void)ctx;
-    fprintf(stderr, "the node has ended: %d\n", (int)end);
+    say("the node has ended: %d\n", (int)end);
     kill(getpid(), SIGNAL_FAILED);
 }
 
@@ -54,7 +68,7 @@ static void on_event(void *sandbox, const struct tenure_event *event)
 
 static int fail(const struct tenure_failure *failure)
 {
-    fprintf(stderr, "%s: %s\n", tenure_error_name(failure->error), failure->message);
+    say("%s: %s\n", tenure_error_name(failure->error), failure->message);
     return 1;
 }
 
@@ -92,8 +106,7 @@ static bool await_cluster(struct tenure_node *node, const char *directory, const
             return false;
         }
         if (tries == 1) {
-            fprintf(stderr, "waiting for a cluster: see `tenure doctor --socket %s/tenure.sock`\n",
-                    directory);
+            say("waiting for a cluster: see `tenure doctor --socket %s/tenure.sock`\n", directory);
         }
     }
     return true;

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -17,7 +18,7 @@
 #include "fsm/base/digits.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
-#include "node/log/file_writer.h"
+#include "node/log/line_writer.h"
 #include "node/os/json_text.h"
 
 #define LOG_SLOTS    128u
@@ -36,7 +37,7 @@ struct log {
     struct slot slots[LOG_SLOTS];
     struct buf line;
     struct log_stats stats;
-    struct file_writer *file; /* NULL unless the lines go to stderr, and that is a regular file */
+    struct line_writer *file; /* NULL unless the lines go to stderr, and that is a regular file */
 };
 
 static void format_time(uint64_t wall_ms, struct buf *out);
@@ -50,6 +51,7 @@ static void put(struct log *log, enum log_level level, const char *event,
                 const struct log_field *fields, unsigned count);
 static void emit(struct log *log, struct log_line *line);
 static void write_to_stderr(struct log *log, struct slice line);
+static size_t on_file_lines(void *ctx, struct slice lines);
 static uint64_t clock_ns(clockid_t clock);
 
 const char *log_level_name(enum log_level level)
@@ -126,7 +128,10 @@ struct log *log_create(const struct log_config *config)
     struct log *log = xcalloc(1, sizeof *log);
     log->config = *config;
     buf_init(&log->line, LOG_LINE_LEN_MAX + 1);
-    log->file = config->sink == NULL ? file_writer_create(STDERR_FILENO) : NULL;
+    struct stat about;
+    if (config->sink == NULL && fstat(STDERR_FILENO, &about) == 0 && S_ISREG(about.st_mode)) {
+        log->file = line_writer_create(on_file_lines, NULL);
+    }
     return log;
 }
 
@@ -140,16 +145,14 @@ void log_destroy(struct log *log)
             emit(log, &line);
         }
     }
-    file_writer_destroy(log->file);
+    line_writer_destroy(log->file);
     buf_deinit(&log->line);
     free(log);
 }
 
 void log_flush(struct log *log)
 {
-    if (log->file != NULL) {
-        file_writer_flush(log->file);
-    }
+    line_writer_flush(log->file);
 }
 
 void log_write(struct log *log, enum log_level level, const char *event,
@@ -214,9 +217,10 @@ static void emit(struct log *log, struct log_line *line)
     }
     log->stats.lines++;
     if (log->config.sink != NULL) {
-        log->config.sink(log->config.ctx, line->level, buf_slice(&log->line));
+        bool taken = log->config.sink(log->config.ctx, line->level, buf_slice(&log->line));
+        log->stats.dropped += taken ? 0 : 1;
     } else if (log->file != NULL) {
-        log->stats.dropped += file_writer_write(log->file, buf_slice(&log->line)) ? 0 : 1;
+        log->stats.dropped += line_writer_write(log->file, buf_slice(&log->line)) ? 0 : 1;
     } else {
         write_to_stderr(log, buf_slice(&log->line));
     }
@@ -234,6 +238,13 @@ static void write_to_stderr(struct log *log, struct slice line)
     if (len < 0 || (size_t)len != line.len) {
         log->stats.dropped++;
     }
+}
+
+static size_t on_file_lines(void *ctx, struct slice lines)
+{
+    (void)ctx;
+    ssize_t len = write(STDERR_FILENO, lines.base, lines.len);
+    return len < 0 ? 0 : (size_t)len;
 }
 
 static uint64_t clock_ns(clockid_t clock)

@@ -8,7 +8,7 @@
  * than printable ASCII are escaped as \xNN, so that a value cannot mislead a terminal or a parser.
  * Each event is limited to LOG_BURST lines in LOG_PERIOD_NS; the next line of that event reports
  * how many were left out (suppressed=N). A slow reader never delays the node: a line that would
- * block is dropped and counted. A file is written by another thread (file_writer.h).
+ * block is dropped and counted. A file is written by another thread (line_writer.h).
  *
  * Pure code does not log, but returns a status. Use `error` if an operator must act, `warn` if the
  * service is degraded, and `info` for changes of membership and roles. Each event of the first two
@@ -106,8 +106,9 @@ struct log_config {
     enum log_level level; /* the least severe level that is logged */
     enum log_format format;
 
-    /* Receives each line, with its newline. If NULL, lines go to stderr. */
-    void (*sink)(void *ctx, enum log_level level, struct slice line);
+    /* Receives each line, with its newline, and returns false if it drops the line. If NULL, lines
+     * go to stderr. */
+    bool (*sink)(void *ctx, enum log_level level, struct slice line);
     void *ctx;
 
     /* Sees each warning and error, without its times, even if the level or the rate limit keeps it
@@ -146,7 +147,7 @@ static inline void log_event(struct log *log, enum log_level level, const char *
 struct log_stats {
     uint64_t lines;
     uint64_t suppressed; /* lines left out by the rate limit */
-    uint64_t dropped;    /* lines lost because stderr was full or the write failed */
+    uint64_t dropped;    /* lines lost because their reader was slow or the write failed */
 };
 void log_stats(const struct log *log, struct log_stats *out_stats);
 

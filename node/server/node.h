@@ -28,8 +28,12 @@ struct node_callbacks {
      * and creates no node even if all checks pass. */
     bool checks_only;
 
-    /* Receives each log line, including its newline. If NULL, the log goes to stderr. */
-    void (*on_log)(void *ctx, enum log_level level, struct slice line);
+    /* Receives each log line, including its newline, and returns false if it drops the line. If
+     * NULL, the log goes to stderr. */
+    bool (*on_log)(void *ctx, enum log_level level, struct slice line);
+
+    /* Sees the fields of each error that is logged, on the node's thread. May be NULL. */
+    void (*on_error)(void *ctx, const struct log_line *line);
 
     /* Called after a fatal error (fail-stop). The node no longer calls libraft and sends nothing. A
      * thread of libuv's pool may hang forever, so a process that runs only this node should end

@@ -1,6 +1,8 @@
 /* Nodes with plain links, which no test here is about. */
 #include "tests/node/host_bed.h"
 
+#include <dirent.h>
+#include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,14 +10,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
 #ifdef __SANITIZE_THREAD__
 #include <dlfcn.h>
 #include <sys/syscall.h>
-#include <unistd.h>
 
 /* What the thread sanitizer has to know of the libraries. libraft composes the texts of errors in
  * memory that all its instances share: at worst one is garbled. */
@@ -149,6 +152,27 @@ enum tenure_node_end host_wait_for_end(struct host_node *host)
     (void)pthread_mutex_unlock(&host->mutex);
     assert_int_equal(error, 0);
     return end;
+}
+
+void host_break_files_below(const char *path)
+{
+    int broken = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    DIR *files = opendir("/proc/self/fd");
+    assert_true(broken >= 0 && files != NULL);
+    for (const struct dirent *file = readdir(files); file != NULL; file = readdir(files)) {
+        char link[32];
+        char target[256] = "";
+        (void)snprintf(link, sizeof link, "/proc/self/fd/%.10s", file->d_name);
+        /* The disk watcher opens the segment for reading too, and closes it at any moment. */
+        struct stat opened;
+        bool is_for_writing = lstat(link, &opened) == 0 && (opened.st_mode & S_IWUSR) != 0;
+        if (is_for_writing && readlink(link, target, sizeof target - 1) > 0 &&
+            strncmp(target, path, strlen(path)) == 0 && strstr(target, "/open-1") != NULL) {
+            assert_true(dup2(broken, (int)strtol(file->d_name, NULL, 10)) >= 0);
+        }
+    }
+    (void)closedir(files);
+    (void)close(broken);
 }
 
 static void *ask_until_it_is_gone(void *ctx)

@@ -40,6 +40,10 @@ void host_stop(struct host_node *host);
 /* Until it ends by itself. */
 enum tenure_node_end host_wait_for_end(struct host_node *host);
 
+/* The segment in use can't be written to any more. Not the next ones: where they are still being
+ * prepared the node would fail by itself, before it is asked. */
+void host_break_files_below(const char *path);
+
 /* Threads that ask the node without a pause, until it does not answer any more. */
 #define HOST_ASKERS 4u
 void host_ask(struct host_node *host, pthread_t out_askers[HOST_ASKERS]);

@@ -49,6 +49,7 @@ done
 library=$(find "$folder/prefix" -name 'libtenure-node.so')
 pc=$(find "$folder/prefix" -name 'tenure-node.pc')
 example=$(find "$folder/prefix" -name 'embed.c')
+gateway=${example%/*}/gateway.c
 [ -n "$library" ] && [ -n "$pc" ] && [ -n "$example" ] || fail "something was not installed"
 
 export PKG_CONFIG_PATH="${pc%/*}"
@@ -58,6 +59,10 @@ cd "$folder"
 # shellcheck disable=SC2046 # words are wanted
 "$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} "$example" -o embed \
     $(pkg-config --cflags --libs tenure-node)
+# shellcheck disable=SC2046 # -O2 finds more to warn of
+"$cc" "$@" -O2 -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} "$gateway" -o gateway \
+    -pthread $(pkg-config --cflags --libs tenure-node)
+[ "$(wc -l <"$gateway")" -le 500 ] || fail "gateway.c has more than 500 lines, too many to copy"
 
 # Without bootstrap options it makes no cluster.
 start ./embed alone box-1 --listen 127.0.0.1:0
@@ -78,17 +83,42 @@ expect "three copies" "box-1: GRANTED box-1: HELD box-1: HELD" \
 await "$(dirname "$(grep -l GRANTED gateway-*/out)")" '^box-1: LOST' >/dev/null
 stop_all 0
 
+# With a full pipe as standard error, three copies serve, and one exits when its node has left.
+mkfifo full
+exec 3<>full
+dd if=/dev/zero of=full oflag=nonblock bs=4096 2>/dev/null && fail "the pipe does not fill"
+embed_blocked() { exec ./embed "$@" 2>&3; }
+for n in 1 2 3; do
+    others=$pids
+    start embed_blocked blocked-$n box-1 --advertise "$(echo "$addresses" | cut -d, -f$n)" \
+        --join "$addresses" --bootstrap-expect 3 --bootstrap-secret-file secret
+done
+third=$!
+for n in 1 2 3; do await blocked-$n '^box-1' >/dev/null; done
+"$build/tenure" cluster leave --yes --socket blocked-3/tenure.sock >/dev/null
+timeout 30 tail --pid "$third" -f /dev/null || fail "on_end waits for standard error"
+pids=$others
+"$build/tenure" take box-3 --socket blocked-1/tenure.sock >/dev/null
+stop_all 0
+
 cat > CMakeLists.txt <<END
 cmake_minimum_required(VERSION 3.13)
 project(user C)
 find_package(tenure-node 0.1 REQUIRED)
 add_executable(with-cmake $example)
 target_link_libraries(with-cmake PRIVATE tenure::node)
+find_package(Threads REQUIRED)
+add_executable(gateway $gateway)
+target_compile_options(gateway PRIVATE -Wall -Wextra ${TENURE_WERROR:+-Werror})
+target_link_libraries(gateway PRIVATE tenure::node Threads::Threads)
 END
 {
     cmake -S . -B build -DCMAKE_PREFIX_PATH="$folder/prefix" -DCMAKE_C_COMPILER="$cc" \
         -DCMAKE_C_FLAGS="$*" && cmake --build build
 } >log 2>&1 || fail "find_package(tenure-node): $(cat log)"
+for program in ./gateway build/gateway; do
+    "$program" 2>&1 | grep -q '^usage: gateway' || fail "$program does not print its usage"
+done
 for outcome in GRANTED HELD; do # the second process finds the lease of the first
     start build/with-cmake alone box-2 --advertise "${addresses%%,*}" --join "${addresses%%,*}" \
         --bootstrap-expect 1 --bootstrap-secret-file secret

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -156,33 +157,88 @@ UNIT_WITH(test_tenure_node__standard_error_is_the_hosts, setup, teardown)
     assert_int_equal(about.st_size, 0);
 }
 
-static void refuses(const char *const *arguments, enum tenure_error error, const char *sentence)
+static void refuses(const char *const *arguments, enum tenure_error error, const char *status,
+                    const char *sentence)
 {
     struct tenure_failure failure;
     const struct tenure_node_options options = {.arguments = arguments};
     assert_null(tenure_node_start(&options, &failure));
-    assert_int_equal(failure.error, error);
-    if (strstr(failure.message, sentence) == NULL) {
-        fail_msg("says: %s", failure.message);
+    if (failure.error != error || strcmp(failure.status, status) != 0 ||
+        strstr(failure.message, sentence) == NULL) {
+        fail_msg("%s, %s: %s", tenure_error_name(failure.error), failure.status, failure.message);
     }
 }
 
-UNIT_WITH(test_tenure_node__a_refusal_says_why, setup, teardown)
+/* Like refuses(), for a node whose options are good, except that `option` has `value`. */
+static void refuses_with(const char *option, const char *value, enum tenure_error error,
+                         const char *status, const char *sentence)
+{
+    char data[96];
+    char socket[96];
+    (void)snprintf(data, sizeof data, "%s/b", folder);
+    (void)snprintf(socket, sizeof socket, "%s/b.sock", folder);
+    const char *formats[] = {"text", "json"};
+    for (unsigned format = 0; format < 2; format++) {
+        const char *arguments[] = {"--data",   data,          "--socket",     socket,
+                                   "--listen", "127.0.0.1:0", "--reserve",    "1MiB",
+                                   "--http",   "127.0.0.1:0", "--log-format", formats[format],
+                                   NULL};
+        for (unsigned i = 0; arguments[i] != NULL; i += 2) {
+            arguments[i + 1] = strcmp(arguments[i], option) == 0 ? value : arguments[i + 1];
+        }
+        refuses(arguments, error, status, sentence);
+    }
+}
+
+UNIT_WITH(test_tenure_node__a_start_on_what_is_busy_may_be_retried, setup, teardown)
 {
     struct host_node *host = host_start(folder, "a", NULL);
+    const enum tenure_error error = TENURE_ERROR_UNAVAILABLE;
+    refuses_with("--data", host->data, error, "IN_USE", "(this process)");
+    refuses_with("--socket", host->socket, error, "IN_USE", "another process listens there");
+    refuses_with("--listen", host->address, error, "IN_USE", "event=address_refused");
+    refuses_with("--http", host->address, error, "IN_USE", "event=http_refused");
+    host_stop(host);
+}
+
+UNIT_WITH(test_tenure_node__a_start_on_a_damaged_directory_is_corrupt, setup, teardown)
+{
+    struct host_node *host = host_start(folder, "a", NULL);
+    host_found(host);
+    host_stop(host);
+    char path[96];
+    (void)snprintf(path, sizeof path, "%s/a/identity", folder);
+    assert_int_equal(truncate(path, 5), 0);
+    (void)snprintf(path, sizeof path, "%s/a", folder);
+    refuses_with("--data", path, TENURE_ERROR_INTERNAL, "CORRUPT", "identity");
+}
+
+UNIT_WITH(test_tenure_node__a_start_with_few_descriptors_may_be_retried, setup, teardown)
+{
+    struct rlimit before;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &before), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){40, before.rlim_max}), 0);
     char socket[96];
     (void)snprintf(socket, sizeof socket, "%s/b.sock", folder);
-    refuses((const char *[]){"--voters", "2", NULL}, TENURE_ERROR_INVALID, "voters");
-    refuses((const char *[]){"--help", NULL}, TENURE_ERROR_INVALID, "in an embedded node");
-    refuses(
-        (const char *[]){"--data", host->data, "--socket", socket, "--listen", "127.0.0.1:0", NULL},
-        TENURE_ERROR_INTERNAL, "(this process)");
-    char data[96];
-    (void)snprintf(data, sizeof data, "%s/b", folder);
-    refuses((const char *[]){"--data", data, "--socket", host->socket, "--listen", "127.0.0.1:0",
-                             "--reserve", "1MiB", NULL},
-            TENURE_ERROR_INVALID, "another process listens there");
-    host_stop(host);
+    const char *arguments[] = {"--data",   folder,        "--socket", socket,
+                               "--listen", "127.0.0.1:0", NULL};
+    struct tenure_failure failure;
+    struct tenure_node *node =
+        tenure_node_start(&(struct tenure_node_options){.arguments = arguments}, &failure);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
+    assert_null(node);
+    assert_string_equal(failure.status, "LIMIT");
+    assert_int_equal(failure.error, TENURE_ERROR_UNAVAILABLE);
+}
+
+UNIT_WITH(test_tenure_node__a_start_with_a_bad_argument_is_invalid, setup, teardown)
+{
+    const enum tenure_error error = TENURE_ERROR_INVALID;
+    refuses((const char *[]){"--voters", "2", NULL}, error, "INVALID", "voters");
+    refuses((const char *[]){"--help", NULL}, error, "INVALID", "in an embedded node");
+    char path[96];
+    (void)snprintf(path, sizeof path, "%s/missing/b", folder);
+    refuses_with("--data", path, error, "IO", "No such file or directory");
 }
 
 /* --- who reaches a node how */
@@ -365,6 +421,10 @@ UNIT_WITH(test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves, set
     assert_int_equal(host_wait_for_end(b), TENURE_NODE_END_LEFT);
     host_join(askers);
     assert_false(tenure_node_ready(b->node, 0));
+    struct tenure_failure failure;
+    const struct tenure_call look = {.items = &(struct tenure_item){.key = "box"}, .item_count = 1};
+    assert_int_equal(tenure_owner(b->client, &look, &reply, &failure), TENURE_ERROR_UNAVAILABLE);
+    assert_string_equal(failure.status, "NODE_ENDED");
     host_stop(b);
     host_stop(a);
 }

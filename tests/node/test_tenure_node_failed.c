@@ -1,40 +1,14 @@
 /* A node inside this process whose disk fails: it is dead, and the process lives. */
 #include "node/tenure_node.h"
 
-#include <dirent.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "tests/node/host_bed.h"
 #include "tests/unit.h"
-
-/* The segment in use can't be written to any more. Not the next ones: where they are still being
- * prepared the node would fail by itself, before it is asked. */
-static void break_files_below(const char *path)
-{
-    int broken = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    DIR *files = opendir("/proc/self/fd");
-    assert_true(broken >= 0 && files != NULL);
-    for (const struct dirent *file = readdir(files); file != NULL; file = readdir(files)) {
-        char link[32];
-        char target[256] = "";
-        (void)snprintf(link, sizeof link, "/proc/self/fd/%.10s", file->d_name);
-        /* The disk watcher opens the segment for reading too, and closes it at any moment. */
-        struct stat opened;
-        bool is_for_writing = lstat(link, &opened) == 0 && (opened.st_mode & S_IWUSR) != 0;
-        if (is_for_writing && readlink(link, target, sizeof target - 1) > 0 &&
-            strncmp(target, path, strlen(path)) == 0 && strstr(target, "/open-1") != NULL) {
-            assert_true(dup2(broken, (int)strtol(file->d_name, NULL, 10)) >= 0);
-        }
-    }
-    (void)closedir(files);
-    (void)close(broken);
-}
 
 /* In a child that starts its first node itself, as a host does. */
 static void fail_at_the_end_and_exit(const char *folder)
@@ -80,7 +54,7 @@ UNIT(test_tenure_node__k12_a_failed_disk_ends_the_node_and_not_the_process)
      * write its clock unasked, and could end before the take comes. */
     pthread_t askers[HOST_ASKERS];
     host_ask(host, askers);
-    break_files_below(host->data);
+    host_break_files_below(host->data);
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {
         .deadline_ms = 500, .ttl_ms = 60000, .items = &item, .item_count = 1};
@@ -123,7 +97,8 @@ UNIT(test_tenure_node__clients_of_a_failed_node_do_not_wait_for_it)
     struct tenure_reply *reply = NULL;
     assert_int_equal(tenure_keeper_take(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    break_files_below(host->data); /* While a lease lives, the leader writes its clock unasked. */
+    /* While a lease lives, the leader writes its clock unasked. */
+    host_break_files_below(host->data);
     assert_int_equal(host_wait_for_end(host), TENURE_NODE_END_FAILED);
 
     uint64_t began_ns = tenure_now_ns();

@@ -42,7 +42,7 @@ BELOW = {
     "client/cli/commands": ["client/cli/hold", "client/cli/run"],
 
     "node/os": ["fsm/codec"],
-    "node/log": ["node/os"],
+    "node/log": ["node/os", "client/net"],
     "node/router": ["client/protocol"],
     "node/net": ["node/os", "client/protocol"],
     "node/net/tls": ["node/os"],
@@ -80,6 +80,8 @@ FACES = [
     (r"raft/.*", r""),
     (r"client/rpc/base/(process|time_namespace)\.h", r"node/api/.*"),
     (r"client/rpc/client\.h", r"node/(tenure_node|embedded_stop)\.c|node/api/native/inproc\.[ch]"),
+    (r"client/net/thread\.h", r"node/log/line_writer\.c"),
+    (r"client/net/.*", r"node/tenure_node\.c|node/api/native/.*"),
     (r"client/rpc/.*", r"node/tenure_node\.c|node/api/native/inproc\.[ch]"),
     (r"fsm/(base/\w+|codec/types|codec/access_role)\.h", r".*"),
     (r"fsm/codec/(command|operations|policy|result|changes)\.h", r"(raft|node)/.*"),

@@ -129,9 +129,7 @@ def case_paused_embedded(count):
     """An embedded node serves again by itself, and meanwhile through others if it has any."""
     with Cluster(count, ready=False, program="embedded_node") as cluster:
         node = cluster.nodes[0]
-        log_path = node.log_path
         with Volume(node) as volume:
-            node.log_path = log_path  # the host writes its log on the node's thread
             cluster.start()
             with Takers([node]) as takers:
                 with paused(volume):

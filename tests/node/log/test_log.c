@@ -16,7 +16,7 @@ struct lines {
     char last[LOG_LINE_LEN_MAX + 1];
 };
 
-static void on_line(void *ctx, enum log_level level, struct slice line)
+static bool on_line(void *ctx, enum log_level level, struct slice line)
 {
     struct lines *lines = ctx;
     assert_true(line.len <= LOG_LINE_LEN_MAX);
@@ -24,6 +24,7 @@ static void on_line(void *ctx, enum log_level level, struct slice line)
     lines->level = level;
     memcpy(lines->last, line.base, line.len);
     lines->last[line.len] = '\0';
+    return true;
 }
 
 static const char *formatted(const struct log_line *line)

@@ -18,12 +18,13 @@ struct bed {
     struct answer answer;
 };
 
-static void on_line(void *ctx, enum log_level level, struct slice line)
+static bool on_line(void *ctx, enum log_level level, struct slice line)
 {
     struct bed *bed = ctx;
     assert_int_equal(level, LOG_LEVEL_INFO);
     bed->line_count++;
     (void)snprintf(bed->line, sizeof bed->line, "%.*s", (int)line.len, (const char *)line.base);
+    return true;
 }
 
 static int set_up(void **state)
