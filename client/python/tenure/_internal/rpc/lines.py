@@ -81,7 +81,7 @@ def _in_order(entries: list[_Entry]) -> Iterator[_Entry]:
     yield from (head := entries[:_HEAD])
     if len(head) == _HEAD:
         whole = entries.copy()
-        yield from whole[bisect_right(whole, head[-1]) :]
+        yield from whole[bisect_right(whole, head[-1]):]
 
 
 def _alive(entries: Iterable[_Entry]) -> Iterator[Member]:
