@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "fsm/base/units.h"
+#include "node/host_log.h"
 #include "tests/node/host_bed.h"
 #include "tests/unit.h"
 
@@ -152,6 +153,31 @@ UNIT_WITH(test_tenure_node_log__lines_wait_for_an_on_log_that_resumes, setup, te
     assert_true(stop());
     assert_int_equal(bed.ended_count, bed.began_count);
     assert_true(bed.ended_count > 4);
+}
+
+static bool on_line(void *ctx, enum log_level level, struct slice line)
+{
+    return host_log_write(ctx, level, line);
+}
+
+UNIT_WITH(test_tenure_node_log__lines_beyond_the_queue_are_counted, setup, teardown)
+{
+    const struct tenure_node_options options = {.ctx = &bed, .on_log = on_log};
+    struct host_log *host_log = NULL;
+    bed.line_ms = BLOCKED;
+    assert_true(host_log_create(&options, &host_log));
+    struct log *log =
+        log_create(&(struct log_config){.level = LOG_LEVEL_INFO, .sink = on_line, .ctx = host_log});
+    for (unsigned i = 0; i < MIB / 16; i++) {
+        log_write_unlimited(log, "flood", NULL, 0);
+    }
+    struct log_stats stats;
+    log_stats(log, &stats);
+    log_destroy(log);
+    bed.line_ms = 0;
+    assert_true(host_log_destroy(host_log));
+    assert_in_range(stats.dropped, 1, stats.lines - MIB / 128);
+    assert_int_equal(bed.ended_count, stats.lines - stats.dropped);
 }
 
 UNIT_WITH(test_tenure_node_log__a_node_whose_thread_is_stuck_is_not_ready, setup, teardown)
