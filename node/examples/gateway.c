@@ -105,9 +105,9 @@ static bool receive(int fd, char *word, uint64_t *out_number)
  *
  * Its process. It refuses a stop with an older fencing token than a turn's, since a reaper that was
  * frozen can send one long after its marker has ended. Each answer names this incarnation. */
-static int sandbox_main(uint64_t incarnation)
+static int sandbox_main(uint64_t newest)
 {
-    uint64_t newest = incarnation;
+    uint64_t incarnation = tenure_now_ns(); /* not the token: one turn may start it twice */
     (void)setsid(); /* it outlives the gateway and its terminal */
     (void)sigprocmask(SIG_SETMASK, &(sigset_t){0}, NULL);
     for (bool stops = false; !stops;) {
@@ -171,7 +171,7 @@ static void sandbox_start(const char *name, uint64_t token)
         (void)posix_spawn_file_actions_adddup2(&files, lock, lock); /* it inherits the lock */
         (void)posix_spawn_file_actions_addopen(&files, STDOUT_FILENO, log, LOG_FLAGS, 0644);
         (void)posix_spawn_file_actions_adddup2(&files, STDOUT_FILENO, STDERR_FILENO);
-        (void)posix_spawn(NULL, "/proc/self/exe", &files, NULL, words, (char *[]){NULL});
+        (void)posix_spawn(NULL, "/proc/self/exe", &files, NULL, words, environ);
         (void)posix_spawn_file_actions_destroy(&files);
     }
     (void)close(fd);
