@@ -1,5 +1,6 @@
 /* Whom an embedded node stays for, where all nodes are in one process. `a` is the only voter. */
 #include <poll.h>
+#include <stdatomic.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -94,16 +95,18 @@ UNIT_WITH(test_tenure_node_stop__one_thread_stops_announced_nodes_in_turn, setup
 struct gateway {
     struct tenure_client *client;
     struct tenure_keeper *keeper;
+    atomic_bool has_stopped_sandbox;
     size_t left;
 };
 
 static void stop_slowly(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
 {
-    (void)ctx;
+    struct gateway *gateway = ctx;
     (void)ns;
     (void)key;
     (void)deadline_ns;
-    (void)poll(NULL, 0, 2500);
+    (void)poll(NULL, 0, 3000);
+    gateway->has_stopped_sandbox = true;
 }
 
 static struct gateway open_gateway(const struct host_node *host)
@@ -123,7 +126,7 @@ static struct gateway open_gateway(const struct host_node *host)
 static void *shut_down(void *ctx)
 {
     struct gateway *gateway = ctx;
-    const struct tenure_shutdown how = {.deadline_ms = 10000, .stop = stop_slowly};
+    const struct tenure_shutdown how = {.deadline_ms = 10000, .stop = stop_slowly, .ctx = gateway};
     gateway->left = tenure_client_shutdown(&gateway->client, &gateway->keeper, &how);
     return NULL;
 }
@@ -136,7 +139,9 @@ UNIT_WITH(test_tenure_node_stop__voter_stays_for_a_shutdown_on_another_thread, s
     pthread_t thread;
     assert_int_equal(pthread_create(&thread, NULL, shut_down, &gateway), 0);
     host_stop(a);
+    bool has_stayed = gateway.has_stopped_sandbox;
     assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_true(has_stayed);
     assert_int_equal(gateway.left, 0);
     host_stop(b);
 }
