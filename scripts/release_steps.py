@@ -107,6 +107,7 @@ def all_steps(seed: int) -> list[Step]:
         Step("disk", 7, f"tests/disk/run random 20000 {seed}", (), ("sim", "raft_disk_random")),
         Step("worst_table", 15, "tests/strict tests/cluster -k case_worst_table --rounds long -s",
              (), ("release", "tenured", "tenure")),
+        Step("chaos/gateways", 10, f"tests/chaos/run gateways 10 --seed {seed}", (root, engine)),
         Step("pool/faults", 2,
              f"tests/strict tests/pool -k case_memory --rounds 10000 --seed {seed}",
              (root,), debug),

@@ -14,9 +14,9 @@ import time
 import traceback
 
 from containers import COMPOSE_ALONE, WITH_GATEWAYS, Deployment, run, sweep
-from faults import ALONE, ON_ALL, ON_ONE, OUT, clock_jumps, killed, paused
+from faults import ALONE, ON_ALL, ON_ONE, OUT, clock_jumps, cut, killed, paused
 from fleet import play_fleet
-from gateways import Gateways
+from gateways import GRACE_S, Gateways
 from load import Load
 from api import ApiError, boot_ns
 from harness import (TestFailure, check, check_time, equal_digests, leave_on_sigterm, wait_until,
@@ -148,9 +148,17 @@ class PoolNemesis(Nemesis):
         return self.deployment.leader() is third
 
 
+class GatewayNemesis(Nemesis):
+    """A pause or a cut outlasts the gateways' TTL, so that turns lose their protection."""
+
+    def inflict(self, drawn, lasts_s):
+        is_long = any(fault in (paused, cut) for fault, _ in drawn)
+        super().inflict(drawn, lasts_s + (GRACE_S if is_long else 0))
+
+
 # The cluster of each case, who uses it, and who hurts it.
 CASES = {"compose": (COMPOSE_ALONE, Load, Nemesis), "pools": (COMPOSE_ALONE, Pools, PoolNemesis),
-         "gateways": (WITH_GATEWAYS, Gateways, Nemesis)}
+         "gateways": (WITH_GATEWAYS, Gateways, GatewayNemesis)}
 
 
 def engine_share(nodes, since_s):
@@ -174,7 +182,11 @@ def record(case, seconds, seed, path):
         try:
             with load, remote:
                 nemesis.play(seconds)
+                if users is Gateways:
+                    load.prolong(nemesis.play, seconds)
             equal_digests(deployment.nodes)
+            if users is Gateways:
+                load.stop_all()
         finally:
             deployment.save_logs(path.removesuffix(".jsonl"))
             with open(path, "w", encoding="utf-8") as history:

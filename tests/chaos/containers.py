@@ -34,10 +34,12 @@ class Layout(NamedTuple):
     name: str  # its containers are NAME-1 to NAME-3
     network: str  # the first three bytes of all addresses
     overrides: tuple
+    supervised: str = ""  # the daemon's name, if the entrypoint starts it as a child
 
 
 COMPOSE_ALONE = Layout("tenure", "10.207.42", ("override.yml",))
-WITH_GATEWAYS = Layout("tenure-gateway", "10.207.43", ("override.yml", "gateways.yml"))
+WITH_GATEWAYS = Layout("tenure-gateway", "10.207.43", ("override.yml", "gateways.yml"),
+                       "example_gateway")
 
 
 def run(*command, **options):
@@ -46,6 +48,11 @@ def run(*command, **options):
                           **options)
     check(done.returncode == 0, f"{' '.join(command)}: exit {done.returncode}: {done.stderr}")
     return done.stdout.strip()
+
+
+def children_of(pid):
+    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as children:
+        return [int(child) for child in children.read().split()]
 
 
 class Disk:
@@ -117,6 +124,7 @@ class Container(Endpoint):
         self.folder = os.path.join(folder, f"run-{number}")
         self.socket_path = os.path.join(self.folder, "api.sock")
         self.disk = Disk(folder, number)
+        self.supervised = layout.supervised
         self.earlier_log = b""  # of containers that were replaced
 
     def log(self):
@@ -126,7 +134,7 @@ class Container(Endpoint):
         return self.earlier_log + said.stdout
 
     def _first_pid(self):
-        """Of docker-init, whose only child is the daemon; 0 while the container is down."""
+        """Of docker-init, whose first child is the entrypoint; 0 while the container is down."""
         return int(run("docker", "inspect", "-f", "{{.State.Pid}}", self.name))
 
     def started_s(self):
@@ -136,11 +144,13 @@ class Container(Endpoint):
 
     def daemon_pid(self):
         """The daemon, as this machine numbers it; None while it is down."""
-        first = self._first_pid()
-        with contextlib.suppress(OSError):
-            with open(f"/proc/{first}/task/{first}/children", encoding="ascii") as children:
-                pids = children.read().split()
-                return int(pids[0]) if pids else None
+        with contextlib.suppress(OSError, IndexError):
+            pid = children_of(self._first_pid())[0]
+            if self.supervised:
+                pid = children_of(pid)[0]
+                with open(f"/proc/{pid}/comm", encoding="ascii") as name:
+                    return pid if name.read().strip() == self.supervised else None
+            return pid
         return None
 
     def send_signal(self, number):
@@ -182,6 +192,9 @@ class Deployment:
     def __enter__(self):
         try:
             os.mkdir(self.folder)
+            if self.layout is WITH_GATEWAYS:
+                os.mkdir(f"{self.folder}/sandboxes")
+                os.chown(f"{self.folder}/sandboxes", USER, USER)
             for node in self.nodes:
                 node.create(os.environ["TENURE_BUILD"])
             self._compose("up", "-d", "--no-build")
@@ -227,10 +240,12 @@ class Deployment:
         self._compose("up", "-d", "--no-build", "--no-deps", *[node.service for node in nodes])
 
     def save_logs(self, stem):
-        """What the nodes have said, in files STEM-NAME.log."""
+        """What the nodes and sandboxes have said, in files STEM-NAME.log."""
         for node in self.nodes:
             with open(f"{stem}-{node.name}.log", "wb") as log:
                 log.write(node.log())
+        for path in glob.glob(f"{self.folder}/sandboxes/*/log"):
+            shutil.copy(path, f"{stem}-sandbox-{os.path.basename(os.path.dirname(path))}.log")
 
 
 def remove(folder):
