@@ -108,7 +108,7 @@ static bool receive(int fd, char *word, uint64_t *out_number)
 static int sandbox_main(uint64_t newest)
 {
     uint64_t incarnation = tenure_now_ns(); /* not the token: one turn may start it twice */
-    (void)setsid(); /* it outlives the gateway and its terminal */
+    (void)setsid();                         /* it outlives the gateway and its terminal */
     (void)sigprocmask(SIG_SETMASK, &(sigset_t){0}, NULL);
     for (bool stops = false; !stops;) {
         char verb[33];
@@ -132,7 +132,7 @@ static uint64_t sandbox_ask(const char *name, const char *verb, uint64_t token)
     char said[33];
     uint64_t incarnation = 0;
     int fd = open_socket(FORMAT("%s/%s/socket", sandboxes, name), false);
-    bool is_done = dprintf(fd, "%s %" PRIu64 "\n", verb, token) > 0 &&
+    bool is_done = fd >= 0 && dprintf(fd, "%s %" PRIu64 "\n", verb, token) > 0 &&
                    receive(fd, said, &incarnation) && strcmp(said, verb) == 0;
     (void)close(fd);
     return is_done ? incarnation : 0;
