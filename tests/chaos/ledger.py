@@ -137,6 +137,7 @@ class Ledger:
 
     def judge(self) -> collections.Counter[str]:
         """Fails if a protected turn was harmed, and otherwise returns what has happened."""
+        turns = list(self.turns)  # before the logs are read, since the load may go on
         figures = collections.Counter(self.misses)
         logs = {name: self.events(name) for name in os.listdir(self.sandboxes)}
         for name, events in logs.items():
@@ -147,7 +148,7 @@ class Ledger:
             figures["refused stops"] += sum(event.verb == "refused" for event in events)
         logged = {(name, *event) for name, events in logs.items() for event in events}
         harmed = []
-        for turn in self.turns:
+        for turn in turns:
             for verb in ("begin", "end") if turn.is_done else ("begin",):
                 check((turn.name, turn.incarnation, verb, turn.token) in logged,
                       f"the sandbox has logged no {verb} of {turn}")
