@@ -16,39 +16,6 @@
 
 #include <cmocka.h>
 
-#ifdef __SANITIZE_THREAD__
-#include <dlfcn.h>
-#include <sys/syscall.h>
-
-/* What the thread sanitizer has to know of the libraries. libraft composes the texts of errors in
- * memory that all its instances share: at worst one is garbled. */
-__attribute__((visibility("default"))) const char *__tsan_default_suppressions(void);
-const char *__tsan_default_suppressions(void)
-{
-    return "race:^_msg\n";
-}
-
-/* libuv closes files past the C library, so that the next one of the same number, perhaps another
- * thread's, would seem to be the old one. */
-__attribute__((visibility("default"))) long syscall(long number, ...)
-{
-    long values[6];
-    va_list arguments;
-    va_start(arguments, number);
-    for (unsigned i = 0; i < 6; i++) {
-        values[i] = va_arg(arguments, long);
-    }
-    va_end(arguments);
-    if (number == SYS_close) {
-        return close((int)values[0]);
-    }
-    long (*next)(long number, ...) = NULL;
-    void *found = dlsym(RTLD_NEXT, "syscall");
-    memcpy(&next, &found, sizeof next);
-    return next(number, values[0], values[1], values[2], values[3], values[4], values[5]);
-}
-#endif
-
 void host_open(char out_folder[64])
 {
     memcpy(out_folder, "/tmp/test_host.XXXXXX", sizeof "/tmp/test_host.XXXXXX");

@@ -75,7 +75,7 @@ void gateway_start_node(struct fixture *fixture)
     fixture->node = fork();
     if (fixture->node == 0) {
         (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-#ifdef __SANITIZE_THREAD__ /* it does not know a node's libraries: tests/node/host_bed */
+#ifdef __SANITIZE_THREAD__ /* tenured lacks tests/node/thread_sanitizer.c */
         (void)setenv("TSAN_OPTIONS", "report_bugs=0", 1);
 #endif
         (void)execl(unit_build_path("tenured"), "tenured", "--data", data, "--socket",

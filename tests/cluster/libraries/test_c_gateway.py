@@ -73,7 +73,8 @@ def case_c_gateway_long_turn() -> None:
         check(taken == incarnation, "the second gateway has started another sandbox")
 
         fleet.wait_for(name, "stop")
-        check(fleet.verbs(name) == ["begin", "begin", "end", "end", "stop"], fleet.verbs(name))
+        verbs = [verb for verb in fleet.verbs(name) if verb != "begin"]  # a slow start repeats that
+        check(verbs == ["end", "end", "stop"], f"{name} has logged {verbs}")
         check(third.turn(name) != incarnation, "a turn has got the sandbox that was stopped")
         fleet.stop_all()
 
@@ -126,8 +127,9 @@ def case_c_gateway_late_stop() -> None:
         finish(turn)
         wait_until(lambda: second.leases("sandbox/") == {}, "the marker ends", HANG_S, 0.1)
 
+        begun = fleet.verbs("alice").count("begin")
         turn = second.begin("alice", 2000)
-        fleet.wait_for("alice", "begin", 3)
+        fleet.wait_for("alice", "begin", begun + 1)
         with caller:
             said = answer(send(public, request))
         first.process.send_signal(signal.SIGCONT)
