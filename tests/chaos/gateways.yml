@@ -5,7 +5,8 @@ services:
     container_name: tenure-gateway-1
     image: tenure-gateway
     entrypoint:
-      - supervise
+      - dash
+      - /usr/local/bin/supervise
       - "300" # IDLE_MS of ledger.py
       - --listen=0.0.0.0:7420
       - --bootstrap-expect=3
