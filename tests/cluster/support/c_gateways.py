@@ -36,10 +36,15 @@ def workplace() -> Iterator[pathlib.Path]:
     A sanitizer's report in a file named `log` fails the block.
     """
     def kill_children() -> bool:
-        living = children()
-        for pid in living:
+        """A gateway looks dead before its threads have ended and handed its sandboxes over."""
+        for pid in children():
             os.kill(pid, signal.SIGKILL)
-        return not living and not children()
+        try:
+            while os.waitpid(-1, os.WNOHANG)[0]:
+                pass
+        except ChildProcessError:
+            return True
+        return False
 
     check(ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1) == 0, "cannot adopt orphans")
     with temporary_folder() as name:
