@@ -164,9 +164,12 @@ bool tenure_node_stop(struct tenure_node *node)
     if (node == NULL || node->pid != getpid()) {
         return true;
     }
-    atomic_store(&node->stops, true);
+    if (atomic_exchange(&node->stops, true)) {
+        return false; /* only a node that has failed outlives its stop */
+    }
     if (node->joint_stop != NULL) {
         embedded_stop_finish(node->joint_stop);
+        node->joint_stop = NULL;
     }
     (void)pthread_mutex_lock(&node->mutex);
     if (node->phase == PHASE_RUNNING) {

@@ -135,9 +135,9 @@ TENURE_NODE_API void tenure_node_announce_stop(struct tenure_node *node);
  * directory, and a node may be started there again.
  *
  * Before that, a voter that is not the only member stays while other processes announce a shutdown:
- * for at least 1 s and at most 90 s from tenure_node_announce_stop(), or else from this call. It
- * gives up after 5 s without a quorum. It stays for other nodes of this process only while a
- * tenure_client_shutdown() runs, so one thread can stop them in turn.
+ * for at least 1 s and at most 90 s. These count from an announcement of the last 90 s, or else
+ * from this call. It gives up after 5 s without a quorum. It stays for other nodes of this process
+ * only while a tenure_client_shutdown() runs, so one thread can stop them in turn.
  *
  * Returns false if the node has failed, before or during this call, or if its disk does not answer.
  * It is then not freed (see TENURE_NODE_END_FAILED), and writes that it had begun may still finish,
@@ -145,8 +145,8 @@ TENURE_NODE_API void tenure_node_announce_stop(struct tenure_node *node);
  * NULL, or in a forked child.
  *
  * No callback begins after this has returned. It also returns false if a call of on_log is blocked.
- * That call may still use `ctx`, so do not free it; and if the call holds a stdio stream, end with
- * _exit(), since exit() may wait for the stream. The node is freed then, unless it has failed. */
+ * That call may still use `ctx`, so do not free it, and end with _exit(): exit() waits for any
+ * stdio call, even dprintf(). The node is freed then, unless it has failed. */
 TENURE_NODE_API bool tenure_node_stop(struct tenure_node *node);
 
 #ifdef __cplusplus

@@ -20,6 +20,9 @@ static void fail_at_the_end_and_exit(const char *folder)
     (void)snprintf(segment, sizeof segment, "%s/raft/open-1", host->data);
     bool broken = unlink(segment) == 0; /* closing it fails, and holds a thread of libuv's pool */
     bool stopped = tenure_node_stop(host->node);
+    tenure_node_announce_stop(host->node); /* it has not been freed, so all calls are allowed */
+    tenure_client_destroy(tenure_node_client(host->node, NULL, NULL));
+    stopped = stopped || tenure_node_stop(host->node);
     exit(broken && !stopped && !host->ended ? 7 : 1);
 }
 
