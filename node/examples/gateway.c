@@ -1,8 +1,6 @@
 /* A gateway with its replica inside, which manages sandboxes together with other gateways.
- * docs/gateways.md shows how to run three, and how to adapt it to your kind of sandbox.
- *
- *     cc gateway.c -o gateway -pthread $(pkg-config --cflags --libs tenure-node)
- *     ./gateway DIRECTORY SANDBOXES IDLE_MS [NODE OPTIONS]
+ * docs/gateways.md shows how to build it, run three, and adapt it to your kind of sandbox.
+ * Its arguments are DIRECTORY SANDBOXES IDLE_MS, and then the options of `tenured`.
  *
  * The line "NAME MILLISECONDS" to DIRECTORY/turns.sock asks for a turn: one use of the sandbox
  * NAME. A sandbox is a process with a directory in SANDBOXES, which all gateways share. The keys:
@@ -37,21 +35,18 @@
 
 #define TTL_MS      5000u  /* also the grace: how long an orphan waits for its owner to return */
 #define PASS_MS     500u   /* between two passes of the reaper */
-#define WAIT_MS     10000u /* that a turn waits for a stop to end */
+#define WAIT_MS     10000u /* that a turn waits for a stop to end, and for a start */
 #define TURN_MS_MAX 30000u
 #define LEAVE_MS    20000u /* for the shutdown, after the last turn */
 #define RETRY_MS    50u
-#define START_TRIES 6u
 #define WORKERS     16u
 #define TEXT_MAX    256u
-#define LOG_FLAGS   (O_WRONLY | O_CREAT | O_APPEND)
 #define NS_PER_MS   UINT64_C(1000000)
 
 #define PAUSE(ms)    poll(NULL, 0, (int)(ms))
 #define FORMAT(...)  ((const char *)format((char[TEXT_MAX]){0}, __VA_ARGS__))
 #define ONE_KEY(...) .item_count = 1, .items = (&(struct tenure_item){__VA_ARGS__})
 
-static const char *sandboxes;
 static uint64_t idle_ms;
 static struct tenure_client *client;
 static struct tenure_keeper *keeper;
@@ -101,9 +96,10 @@ static bool receive(int fd, char *word, uint64_t *out_number)
     return end != line + length && strspn(end, "\r\n") == strlen(end);
 }
 
-/* --- The sandbox. Put your own in place of this part.
- *
- * Its process. It refuses a stop with an older fencing token than a turn's, since a reaper that was
+/* --- The sandbox. Put your own in place of this part. */
+static const char *sandboxes;
+
+/* Its process. It refuses a stop with an older fencing token than a turn's, since a reaper that was
  * frozen can send one long after its marker has ended. Each answer names this incarnation. */
 static int sandbox_main(uint64_t newest)
 {
@@ -124,6 +120,16 @@ static int sandbox_main(uint64_t newest)
         (void)close(fd);
     }
     return 0;
+}
+
+/* A sandbox is this program under another name. Returns false if `directory` is of no use. */
+static bool sandbox_init(char **argv, const char *directory)
+{
+    if (strcmp(argv[0], "sandbox") == 0 && argv[1] != NULL) {
+        exit(sandbox_main(strtoull(argv[1], NULL, 10)));
+    }
+    (void)signal(SIGCHLD, SIG_IGN); /* no zombies, but also no waitpid() and no pclose() */
+    return strlen(sandboxes = directory) <= 64 && access(sandboxes, W_OK | X_OK) == 0;
 }
 
 /* Returns the incarnation that has carried the request out, or 0. */
@@ -164,18 +170,19 @@ static void sandbox_start(const char *name, uint64_t token)
     int fd = lock < 0 ? -1 : open_socket(FORMAT("%s/%s/socket", sandboxes, name), true);
     if (fd >= 0) {
         const char *log = FORMAT("%s/%s/log", sandboxes, name);
+        char *path = getenv("LD_LIBRARY_PATH"); /* it gets no other variable, and so no secret */
+        char *variables[] = {path == NULL ? NULL : path - strlen("LD_LIBRARY_PATH="), NULL};
         char *words[] = {(char[]){"sandbox"}, format((char[TEXT_MAX]){0}, "%" PRIu64, token), NULL};
         posix_spawn_file_actions_t files;
         (void)posix_spawn_file_actions_init(&files);
-        (void)posix_spawn_file_actions_adddup2(&files, fd, STDIN_FILENO);
+        (void)posix_spawn_file_actions_adddup2(&files, fd, 0);
         (void)posix_spawn_file_actions_adddup2(&files, lock, lock); /* it inherits the lock */
-        (void)posix_spawn_file_actions_addopen(&files, STDOUT_FILENO, log, LOG_FLAGS, 0644);
-        (void)posix_spawn_file_actions_adddup2(&files, STDOUT_FILENO, STDERR_FILENO);
-        (void)posix_spawn(NULL, "/proc/self/exe", &files, NULL, words, environ);
+        (void)posix_spawn_file_actions_addopen(&files, 1, log, O_WRONLY | O_CREAT | O_APPEND, 0644);
+        (void)posix_spawn_file_actions_adddup2(&files, 1, 2);
+        (void)posix_spawn(NULL, "/proc/self/exe", &files, NULL, words, variables);
         (void)posix_spawn_file_actions_destroy(&files);
     }
-    (void)close(fd);
-    (void)close(lock);
+    (void)close(fd), (void)close(lock);
 }
 
 /* Returns true if it is gone. */
@@ -184,12 +191,12 @@ static bool sandbox_stop(const char *name, uint64_t token)
     return sandbox_ask(name, "stop", token) != 0 || !sandbox_runs(name);
 }
 
-/* Calls `visit` for each sandbox that runs, and returns their number. */
+/* Calls `visit` for each sandbox that runs, and returns their number, or SIZE_MAX if unknown. */
 static size_t sandbox_each(void (*visit)(const char *name))
 {
     glob_t found = {0};
+    int error = glob(FORMAT("%s/*", sandboxes), GLOB_ERR, NULL, &found);
     size_t count = 0;
-    (void)glob(FORMAT("%s/*", sandboxes), 0, NULL, &found);
     for (size_t i = 0; i < found.gl_pathc; i++) {
         const char *name = strrchr(found.gl_pathv[i], '/') + 1;
         if (sandbox_runs(name)) {
@@ -198,7 +205,7 @@ static size_t sandbox_each(void (*visit)(const char *name))
         }
     }
     globfree(&found);
-    return count;
+    return error == 0 || error == GLOB_NOMATCH ? count : SIZE_MAX;
 }
 
 /* --- Leases.
@@ -237,10 +244,8 @@ static uint64_t owner_token(const char *name)
 {
     struct tenure_call call = {ONE_KEY(.key = FORMAT("owner/%s", name))};
     struct tenure_reply *reply = NULL;
-    uint64_t token = UINT64_MAX;
-    if (tenure_owner(client, &call, &reply, NULL) == TENURE_ERROR_NONE) {
-        token = reply->leases[0].key == NULL ? 0 : reply->leases[0].token;
-    }
+    bool is_known = tenure_owner(client, &call, &reply, NULL) == TENURE_ERROR_NONE;
+    uint64_t token = !is_known ? UINT64_MAX : reply->leases->key == NULL ? 0 : reply->leases->token;
     tenure_reply_free(reply);
     return token;
 }
@@ -266,10 +271,11 @@ static void run_turn(int user, const char *name, uint64_t work_ms)
     const char *key = FORMAT("turn/%s/%llu", tenure_client_owner(client), ++turns);
     uint64_t token = protect(key, name) ? own(name, false) : 0;
     uint64_t incarnation = token == 0 ? 0 : sandbox_ask(name, "begin", token);
-    for (unsigned tries = 0; token != 0 && incarnation == 0 && tries < START_TRIES; tries++) {
-        PAUSE(tries * RETRY_MS); /* a sandbox that is ending still has its lock */
+    uint64_t end_ns = tenure_now_ns() + WAIT_MS * NS_PER_MS;
+    while (token != 0 && incarnation == 0 && tenure_now_ns() < end_ns) {
         sandbox_start(name, token);
         incarnation = sandbox_ask(name, "begin", token);
+        PAUSE(incarnation == 0 ? RETRY_MS : 0); /* another gateway may be starting it */
     }
     if (incarnation == 0) {
         release(key);
@@ -279,9 +285,7 @@ static void run_turn(int user, const char *name, uint64_t work_ms)
     PAUSE(work_ms); /* your user's work */
     bool is_done = sandbox_ask(name, "end", token) == incarnation;
     bool is_protected = tenure_keeper_holds(keeper, NULL, key);
-    if (is_protected) {
-        (void)own(name, false); /* the idle time begins now, whoever has had a turn meanwhile */
-    }
+    (void)(is_protected && own(name, false)); /* the idle time begins now, on this gateway */
     release(key);
     dprintf(user, "turn %" PRIu64 " in sandbox %" PRIu64 ": %s%s\n", token, incarnation,
             is_done ? "done" : "failed", is_protected ? "" : ", unprotected");
@@ -335,9 +339,7 @@ static void stop_idle(void)
         for (size_t i = 0; i < page->lease_count && !is_leaving; i++) {
             const struct tenure_lease *lease = &page->leases[i];
             uint64_t used_ns = 0;
-            if (lease->meta_len == sizeof used_ns) {
-                memcpy(&used_ns, lease->meta, sizeof used_ns);
-            }
+            memcpy(&used_ns, lease->meta, sizeof used_ns); /* own() has written it */
             if (tenure_now_ns() - used_ns >= idle_ms * NS_PER_MS) {
                 stop(lease->key + strlen("owner/"), lease->token);
             }
@@ -405,14 +407,16 @@ static void stop_any(const char *name)
 }
 
 /* In a rollout the others adopt the sandboxes. In a full stop, the last gateway stops them. */
-static void leave(uint64_t limit_ms)
+static bool leave(uint64_t limit_ms)
 {
     leave_ns = tenure_now_ns() + limit_ms * NS_PER_MS;
     release(FORMAT("gateway/%s", tenure_client_owner(client)));
     while (is_last() && sandbox_each(stop_any) > 0) {
         PAUSE(RETRY_MS);
     }
+    bool is_done = tenure_now_ns() < leave_ns;
     (void)tenure_client_shutdown(&client, &keeper, &(struct tenure_shutdown){0});
+    return is_done;
 }
 
 /* --- The program. */
@@ -427,7 +431,13 @@ static void on_log(void *ctx, enum tenure_log_level level, const char *line)
 static void on_end(void *ctx, enum tenure_node_end end)
 {
     (void)ctx, (void)end;
-    (void)kill(getpid(), SIGUSR1);
+    (void)kill(getpid(), SIGUSR1); /* the node can grant nothing any more */
+}
+
+static int fail(const char *message)
+{
+    dprintf(STDERR_FILENO, "gateway: %s\n", message);
+    return 1;
 }
 
 /* Serves until one of `signals` arrives. Returns the exit code. */
@@ -442,8 +452,7 @@ static int run(struct tenure_node *node, const char *directory, const sigset_t *
     if ((listener = open_socket(FORMAT("%s/turns.sock", directory), true)) < 0 ||
         (client = tenure_node_client(node, NULL, &failure)) == NULL ||
         tenure_keeper_create(client, NULL, &keeper, &failure) != TENURE_ERROR_NONE) {
-        dprintf(STDERR_FILENO, "gateway: %s\n", failure.message);
-        return 1;
+        return fail(failure.message);
     }
     pthread_t threads[WORKERS + 1];
     for (size_t i = 0; i <= WORKERS; i++) {
@@ -459,22 +468,16 @@ static int run(struct tenure_node *node, const char *directory, const sigset_t *
     for (size_t i = 0; i <= WORKERS; i++) {
         (void)pthread_join(threads[i], NULL);
     }
-    leave(received == SIGUSR1 ? 0 : LEAVE_MS); /* a node that has ended can grant nothing */
-    return received == SIGUSR1;
+    return leave(received == SIGUSR1 ? 0 : LEAVE_MS) ? 0 : fail("sandboxes may be left running");
 }
 
 int main(int argc, char **argv)
 {
-    if (argc == 2 && strcmp(argv[0], "sandbox") == 0) {
-        return sandbox_main(strtoull(argv[1], NULL, 10));
-    }
     char *end = NULL;
     idle_ms = argc < 4 ? 0 : strtoull(argv[3], &end, 10);
-    if (idle_ms == 0 || idle_ms > UINT32_MAX || *end != '\0' || strlen(argv[1]) > 64 ||
-        strlen(sandboxes = argv[2]) > 64 || access(sandboxes, W_OK | X_OK) != 0) {
-        dprintf(STDERR_FILENO, "usage: gateway DIRECTORY SANDBOXES IDLE_MS [NODE OPTIONS]\n"
-                               "Both directories must exist, with paths of at most 64 bytes.\n");
-        return 2;
+    if (!sandbox_init(argv, argc < 4 ? "" : argv[2]) || idle_ms == 0 || idle_ms > UINT32_MAX ||
+        *end != '\0' || strlen(argv[1]) > 64) {
+        return fail("usage: DIRECTORY SANDBOXES IDLE_MS; both must exist, with at most 64 bytes");
     }
     sigset_t signals = {0};
     (void)sigaddset(&signals, SIGINT);
@@ -482,7 +485,6 @@ int main(int argc, char **argv)
     (void)sigaddset(&signals, SIGUSR1);
     (void)sigprocmask(SIG_BLOCK, &signals, NULL); /* before any thread starts */
     (void)signal(SIGPIPE, SIG_IGN);
-    (void)signal(SIGCHLD, SIG_IGN); /* a sandbox that ends leaves no zombie */
 
     argv[2] = format((char[TEXT_MAX]){0}, "--data=%s/tenure", argv[1]);
     argv[3] = format((char[TEXT_MAX]){0}, "--socket=%s/tenure.sock", argv[1]);
@@ -490,10 +492,9 @@ int main(int argc, char **argv)
     struct tenure_node_options setup = {.arguments = arguments, .on_log = on_log, .on_end = on_end};
     struct tenure_failure failure;
     struct tenure_node *node = tenure_node_start(&setup, &failure);
-    if (node == NULL) {
-        dprintf(STDERR_FILENO, "gateway: %s\n", failure.message);
-        return 1;
+    int code = node == NULL ? fail(failure.message) : run(node, argv[1], &signals);
+    if (!tenure_node_stop(node)) {
+        _exit(1); /* exit() would wait for an on_log that is blocked */
     }
-    int code = run(node, argv[1], &signals);
-    return tenure_node_stop(node) ? code : 1;
+    return code;
 }

@@ -117,7 +117,7 @@ END
         -DCMAKE_C_FLAGS="$*" && cmake --build build
 } >log 2>&1 || fail "find_package(tenure-node): $(cat log)"
 for program in ./gateway build/gateway; do
-    "$program" 2>&1 | grep -q '^usage: gateway' || fail "$program does not print its usage"
+    "$program" 2>&1 | grep -q '^gateway: usage' || fail "$program does not print its usage"
 done
 for outcome in GRANTED HELD; do # the second process finds the lease of the first
     start build/with-cmake alone box-2 --advertise "${addresses%%,*}" --join "${addresses%%,*}" \

@@ -48,6 +48,11 @@ def case_c_gateway_requests() -> None:
             turns = [gateway.begin(name, 20) for gateway in 20 * fleet.gateways]
             incarnations = {finish(turn) for turn in turns}
             check(len(incarnations) == 1, f"{name} has the sandboxes {incarnations}")
+        pids = [pid for one in fleet.gateways for pid in children(one.process.pid)]
+        check(pids, "no gateway has started a sandbox")
+        for pid in pids:
+            variables = pathlib.Path(f"/proc/{pid}/environ").read_bytes()
+            check(b"TENURE_BUILD" not in variables, "a sandbox has the gateway's environment")
         fleet.stop_all()
 
 

@@ -18,13 +18,13 @@ PR_SET_CHILD_SUBREAPER = 36
 REPORT = re.compile(r"Sanitizer|runtime error:")
 
 
-def children() -> list[int]:
-    """The living children of this process. Sandboxes are among them once their gateway is gone."""
+def children(pid: int = 0) -> list[int]:
+    """The living children of a process. This one gets the sandboxes whose gateway is gone."""
     found = []
     for path in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             state, parent = (path / "stat").read_bytes().rpartition(b")")[2].split()[:2]
-            if int(parent) == os.getpid() and state != b"Z":
+            if int(parent) == (pid or os.getpid()) and state != b"Z":
                 found.append(int(path.name))
     return found
 
