@@ -12,7 +12,7 @@ from node_process import cpu_s
 from peers import Redis
 from trial import REDIS, TENURE, Trial
 
-BASE_MB, LEASE_BYTES, TOMBSTONE_BYTES = 64, 700, 1200  # as in node/server/memory_check.c
+BASE_MB, LEASE_BYTES, TOMBSTONE_BYTES = 64, 700, 1200  # as in node/server/base/memory_check.c
 KEEPER_TTL_MS = 20000
 REST_S = 20  # for the snapshot that follows a load, and the return of the log's memory
 JOINING_S = 110  # for all members, with what is measured on the way

@@ -84,7 +84,7 @@ def case_installed_first_lock(manual: pathlib.Path, build: pathlib.Path) -> None
 
 def fields_in_source() -> set[str]:
     """With those that a node reports only with some port, or during some fault."""
-    code = [path.read_text() for path in ROOT.glob("node/server/status*.c")]
+    code = [path.read_text() for path in ROOT.glob("node/server/status/status*.c")]
     for path in ROOT.glob("node/**/*.c"):
         code += REPORTER.findall(path.read_text())
     return set(FIELD.findall("".join(code))) - {"has_leader"}  # which only `hello` has

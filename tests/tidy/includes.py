@@ -66,8 +66,10 @@ BELOW = {
     "node/api/resp/core": ["node/api"],
     "node/api/resp": ["node/api/resp/core", "node/api/port", "node/config"],
     "node/lua": ["node/api/resp/core"],
-    "node/server": ["node/api/native", "node/api/resp", "node/api/dashboard", "node/api/json",
-                    "node/cluster", "raft/recovery"],
+    "node/server/base": ["node/api/native", "node/api/resp", "node/api/dashboard", "node/api/json",
+                         "node/cluster"],
+    "node/server/status": ["node/server/base"],
+    "node/server": ["node/server/status", "raft/recovery"],
     "node": ["node/server", "client/stop"],
 }
 

@@ -1,5 +1,5 @@
 /* When an event of the log becomes a note of `tenure doctor`, and when that note ends. */
-#include "node/server/event_notes.h"
+#include "node/server/status/event_notes.h"
 #include "tests/unit.h"
 
 #include <stdio.h>

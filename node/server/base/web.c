@@ -1,5 +1,5 @@
 /* Wiring only: each route is a module of its own. */
-#include "node/server/web.h"
+#include "node/server/base/web.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* The port sees the node through the dispatcher, except for one look at the local table. */
-#include "node/server/redis_port.h"
+#include "node/server/base/redis_port.h"
 
 static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease);
 

@@ -1,7 +1,7 @@
 /* Reports a node's state: to clients in the replies to hello, status, metrics and members, and to
  * the log when the state changes. This module only reads the other modules. */
-#ifndef NODE_SERVER_STATUS_H_
-#define NODE_SERVER_STATUS_H_
+#ifndef NODE_SERVER_STATUS_STATUS_H_
+#define NODE_SERVER_STATUS_STATUS_H_
 
 #include "node/api/native/service.h"
 #include "node/cluster/cluster.h"

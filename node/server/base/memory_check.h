@@ -1,7 +1,7 @@
 /* Warns if the cluster's settings let the lease table outgrow this node's memory limit. Every voter
  * holds the same table, so the kernel would kill all voters with that limit together. */
-#ifndef NODE_SERVER_MEMORY_CHECK_H_
-#define NODE_SERVER_MEMORY_CHECK_H_
+#ifndef NODE_SERVER_BASE_MEMORY_CHECK_H_
+#define NODE_SERVER_BASE_MEMORY_CHECK_H_
 
 #include <stdint.h>
 

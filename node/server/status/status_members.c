@@ -2,7 +2,7 @@
  *
  * The Raft configuration gives the roles, and gossip says which nodes are alive. A spare has no
  * configuration, and uses the roles that the leader announced. */
-#include "node/server/status.h"
+#include "node/server/status/status.h"
 
 #include <inttypes.h>
 #include <stdio.h>

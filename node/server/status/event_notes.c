@@ -1,6 +1,6 @@
 /* Every client that has logged in may read the status. So a note shows only the fields that its row
  * names, and none of those is a key, an owner, a namespace or a principal. */
-#include "node/server/event_notes.h"
+#include "node/server/status/event_notes.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* Read-only checks of a node's files and paths. A node runs them before its first write, and for
  * --check-config. These calls block. */
-#ifndef NODE_SERVER_PREFLIGHT_H_
-#define NODE_SERVER_PREFLIGHT_H_
+#ifndef NODE_SERVER_BASE_PREFLIGHT_H_
+#define NODE_SERVER_BASE_PREFLIGHT_H_
 
 #include <stdbool.h>
 

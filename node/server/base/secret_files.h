@@ -1,11 +1,11 @@
 /* Reads the files of the bootstrap secret and of the ports' passwords again every second, so that
  * a new secret needs no restart. While a file is missing or invalid, its last secret stays in use.
  * Connections that have logged in stay open. */
-#ifndef NODE_SERVER_SECRET_FILES_H_
-#define NODE_SERVER_SECRET_FILES_H_
+#ifndef NODE_SERVER_BASE_SECRET_FILES_H_
+#define NODE_SERVER_BASE_SECRET_FILES_H_
 
 #include "node/api/resp/resp.h"
-#include "node/server/web.h"
+#include "node/server/base/web.h"
 
 struct secret_files;
 

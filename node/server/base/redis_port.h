@@ -1,6 +1,6 @@
 /* Connects the Redis port (--redis) to the node, and reports the port's status and metrics. */
-#ifndef NODE_SERVER_REDIS_PORT_H_
-#define NODE_SERVER_REDIS_PORT_H_
+#ifndef NODE_SERVER_BASE_REDIS_PORT_H_
+#define NODE_SERVER_BASE_REDIS_PORT_H_
 
 #include "node/api/fields.h"
 #include "node/api/resp/resp.h"

@@ -1,7 +1,7 @@
 /* Opens the network port (--api) from the node's options, and reports its status and metrics. Its
  * connections belong to the same API as those of the unix socket (node/api/native/api.h). */
-#ifndef NODE_SERVER_API_PORT_H_
-#define NODE_SERVER_API_PORT_H_
+#ifndef NODE_SERVER_BASE_API_PORT_H_
+#define NODE_SERVER_BASE_API_PORT_H_
 
 #include "node/api/fields.h"
 #include "node/api/native/api.h"

@@ -1,6 +1,6 @@
 /* The HTTP port of a node (--http): the server, and the routes that it has. */
-#ifndef NODE_SERVER_WEB_H_
-#define NODE_SERVER_WEB_H_
+#ifndef NODE_SERVER_BASE_WEB_H_
+#define NODE_SERVER_BASE_WEB_H_
 
 #include "node/api/dashboard/history.h"
 #include "node/api/http/http.h"

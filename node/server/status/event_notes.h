@@ -3,8 +3,8 @@
  *
  * The node cannot see that such a fault has been repaired, so a note ends when its event has not
  * recurred for EVENT_NOTES_QUIET_NS. */
-#ifndef NODE_SERVER_EVENT_NOTES_H_
-#define NODE_SERVER_EVENT_NOTES_H_
+#ifndef NODE_SERVER_STATUS_EVENT_NOTES_H_
+#define NODE_SERVER_STATUS_EVENT_NOTES_H_
 
 #include "fsm/base/units.h"
 #include "node/log/log.h"

@@ -1,6 +1,6 @@
 /* Whether a node has a certificate from the root depends on its role, which changes while it runs.
  * So a start refuses only the options under which it never can have one. */
-#include "node/server/api_port.h"
+#include "node/server/base/api_port.h"
 
 #include <stdio.h>
 #include <stdlib.h>

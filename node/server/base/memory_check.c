@@ -1,6 +1,6 @@
 /* The estimate is that of docs/sizing.md: short keys, an owner for each lock, no metadata, and a
  * snapshot being built. `tests/bench/run large` checks it. */
-#include "node/server/memory_check.h"
+#include "node/server/base/memory_check.h"
 
 #include <inttypes.h>
 #include <stdio.h>

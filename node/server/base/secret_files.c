@@ -1,6 +1,6 @@
 /* The files are read in libuv's thread pool, because one may be on a disk that has paused. The loop
  * touches no struct secret_file while that job runs. */
-#include "node/server/secret_files.h"
+#include "node/server/base/secret_files.h"
 
 #include <errno.h>
 #include <stdio.h>

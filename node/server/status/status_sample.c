@@ -1,6 +1,6 @@
 /* Reads the few figures that the dashboard plots. A node does that every other second while nobody
  * looks, so this avoids status_report_metrics(), which examines every member. */
-#include "node/server/status.h"
+#include "node/server/status/status.h"
 
 #include "fsm/fsm.h"
 #include "node/api/dashboard/history.h"

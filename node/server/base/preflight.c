@@ -1,5 +1,5 @@
 /* The names `identity`, `raft` and `lock` are those of raft/disk/disk_files.c. */
-#include "node/server/preflight.h"
+#include "node/server/base/preflight.h"
 
 #include <dirent.h>
 #include <errno.h>

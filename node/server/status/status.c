@@ -1,6 +1,6 @@
 /* Builds the replies to hello, status and metrics. The field names are part of the API, are listed
  * in docs/monitoring.md, and include their units. */
-#include "node/server/status.h"
+#include "node/server/status/status.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,10 +12,10 @@
 #include "fsm/base/units.h"
 #include "node/dispatch/digest_vote.h"
 #include "node/dispatch/policy_sync.h"
-#include "node/server/api_port.h"
-#include "node/server/memory_check.h"
-#include "node/server/redis_port.h"
-#include "node/server/web.h"
+#include "node/server/base/api_port.h"
+#include "node/server/base/memory_check.h"
+#include "node/server/base/redis_port.h"
+#include "node/server/base/web.h"
 
 struct status_log {
     struct context *context;

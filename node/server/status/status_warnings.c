@@ -8,7 +8,7 @@
  * A note is a condition that a sound cluster can have too. It has no metric, so it fires no alert,
  * and it leaves the exit code of `doctor` alone. event_notes.c has the notes that have no state to
  * detect. */
-#include "node/server/status.h"
+#include "node/server/status/status.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -20,12 +20,12 @@
 #include "fsm/base/units.h"
 #include "node/api/resp/resp.h"
 #include "node/net/tls/server_tls.h"
-#include "node/server/api_port.h"
-#include "node/server/event_notes.h"
-#include "node/server/memory_check.h"
-#include "node/server/preflight.h"
-#include "node/server/secret_files.h"
-#include "node/server/web.h"
+#include "node/server/base/api_port.h"
+#include "node/server/base/memory_check.h"
+#include "node/server/base/preflight.h"
+#include "node/server/base/secret_files.h"
+#include "node/server/base/web.h"
+#include "node/server/status/event_notes.h"
 #include "raft/timing/timeouts.h"
 
 #define WHAT_LEN  512u
