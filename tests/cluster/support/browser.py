@@ -42,6 +42,10 @@ class Browser:
         return wait_until(lambda: next((text for text in self.texts(selector) if part in text), ""),
                           f"{selector} shows {part!r}", pause_s=0.05)
 
+    def wait_for_all(self, selector: str, texts: list[str]) -> None:
+        """Waits until the elements have exactly these texts."""
+        wait_until(lambda: self.texts(selector) == texts, f"{selector} shows {texts}", pause_s=0.05)
+
     def press(self, *keys):
         """Types into whatever has the focus; ENTER, TAB and ESCAPE are those keys."""
         named = {"ENTER": "\ue007", "TAB": "\ue004", "ESCAPE": "\ue00c"}

@@ -5,6 +5,7 @@ import http.client
 import json
 import urllib.parse
 
+from browser import open_browser
 from harness import Cluster, check, free_port, wait_until
 
 HOUR_MS = 3_600_000
@@ -29,6 +30,20 @@ def cluster_with_http(count, *init_arguments):
         wait_until(lambda: all(node.is_member() for node in others), "all are members")
         wait_until(lambda: cluster.count_voters() == (3 if count >= 3 else 1), "the voters")
         yield cluster
+
+
+@contextlib.contextmanager
+def open_dashboard(width=1280):
+    """(browser, cluster, node, api) with the live page of a cluster of one."""
+    with open_browser() as browser, cluster_with_http(1, "--voters", "1") as cluster:
+        node = cluster.nodes[0]
+        browser.resize(width, 800)
+        browser.open(f"http://127.0.0.1:{node.http_port}/")
+        browser.wait_for("#live", "Live")
+        with node.api(30) as api:
+            yield browser, cluster, node, api
+        said = [entry for entry in browser.complaints() if entry["source"] != "network"]
+        check(not said, f"the console says {said}")
 
 
 def get(node, path, headers=None, **query):

@@ -4,6 +4,7 @@ import { $, ask, duration, html, isPressed, route, setChildren, setPressed, setT
 import { noteClusterChanges } from "./activity.js";
 import { showCluster } from "./cluster.js";
 import { refreshCounts } from "./counts.js";
+import { refreshDetails } from "./details.js";
 import { showHealth, showResting, showUnreachable } from "./health.js";
 import { refreshLeases } from "./leases.js";
 import { addSample } from "./plots.js";
@@ -57,7 +58,7 @@ function showIdentity({ status }) {
 }
 
 const PARTS = [showHealth, showIdentity, showCluster, addSample, noteClusterChanges, refreshLeases,
-  refreshQueues, refreshCounts];
+  refreshQueues, refreshCounts, refreshDetails];
 
 async function poll() {
   let version = null;

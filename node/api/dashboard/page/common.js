@@ -75,6 +75,11 @@ export const shortOwner = (text) => (/^[!-~]*:[-0-9a-f]{32}[!-~]*$/.test(text)
 export const ownerName = (text) => (shortOwner(text) === visible(text) ? name(text)
   : html("bdi", { class: "name", title: text }, shortOwner(text)));
 
+export const withheld = () => html("span", {
+  class: "withheld",
+  title: "The value of a Redis lock is its holder's secret. The node does not send it.",
+}, "value hidden");
+
 export const exact = (digits) => BigInt(digits).toLocaleString("en");
 
 export function plural(count, word) {

@@ -2,10 +2,10 @@
 // asks again until it has a page. The node knows only the order of namespace and key. For any
 // other, the page fetches the first SORTED_MAX matches, sorts those, and says so if there are more.
 import { $, ask, duration, exact, html, name, ownerName, plural, route, setChildren, setPressed,
-  setText, visible } from "./common.js";
+  setText, withheld } from "./common.js";
+import { showDetails } from "./details.js";
 import { permitKeyOf } from "./queues.js";
 import { onView, setView, view } from "./view.js";
-import { showWhy } from "./why.js";
 
 const PAGE = 25;
 const SORTED_MAX = 1000;
@@ -34,10 +34,6 @@ let refreshAt = 0;
 let typing = 0;
 
 const idOf = (lease) => `${lease.ns} ${lease.key}`;
-const withheld = () => html("span", {
-  class: "withheld",
-  title: "The value of a Redis lock is its holder's secret. The node does not send it.",
-}, "value hidden");
 
 function cells(lease) {
   const permitKey = permitKeyOf(lease);
@@ -170,38 +166,6 @@ function showControls() {
 // What has been typed counts, also if its timer has not fired yet.
 const changeView = (changes) => setView({ q: $("search").value, ...changes });
 
-// Text where the bytes are UTF-8, else hexadecimal.
-function opaque(hex) {
-  const pairs = hex.match(/../g);
-  try {
-    const bytes = Uint8Array.from(pairs, (pair) => parseInt(pair, 16));
-    const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-    return html("pre", {}, visible(decoder.decode(bytes)));
-  } catch {
-    return html("pre", {}, html("small", {}, `${plural(pairs.length, "byte")}, in hexadecimal`),
-      pairs.join(" "));
-  }
-}
-
-function showDetails(lease) {
-  const code = (text) => html("code", {}, visible(text));
-  const facts = {
-    "Namespace": code(lease.ns),
-    "Owner": lease.hidden ? withheld() : code(lease.owner),
-    "State": lease.state === "del" ? "in teardown (del)" : "held (own)",
-    "Fencing token": code(lease.token),
-    "TTL": `${exact(lease.ttl_ms)} ms, of which ${exact(lease.left_ms)} were left`,
-    "Held for": duration(Number(lease.held_ms)),
-    "Metadata": lease.meta && opaque(lease.meta),
-    "Identity": lease.identity && opaque(lease.identity),
-  };
-  setText($("lease-key"), visible(lease.key));
-  setChildren($("lease-facts"), ...Object.entries(facts).filter(([, value]) => value)
-    .flatMap(([label, value]) => [html("dt", {}, label), html("dd", {}, value)]));
-  $("lease").showModal();
-  showWhy(lease);
-}
-
 setText($("sort-warning"), `Only the first ${exact(SORTED_MAX)} matches, by namespace and key, ` +
   "are sorted. Narrow the search to sort all.");
 showControls();
@@ -248,7 +212,6 @@ $("lease-rows").addEventListener("click", (event) => {
     showDetails(leases[row.sectionRowIndex]);
   }
 });
-$("lease-close").addEventListener("click", () => $("lease").close());
 document.addEventListener("keydown", (event) => {
   if (event.key === "/" && event.target !== $("search") && !$("lease").open) {
     event.preventDefault();
