@@ -25,6 +25,11 @@ bool dashboard_hides_holders(struct slice ns)
     return slice_starts_with(ns, slice_text(HIDDEN_PREFIX));
 }
 
+bool dashboard_is_internal(struct slice ns)
+{
+    return slice_equal(ns, slice_text("tenure.hold")) || slice_equal(ns, slice_text("tenure.run"));
+}
+
 json_t *dashboard_json_text(struct slice text)
 {
     json_t *value = json_stringn(text.len > 0 ? (const char *)text.base : "", text.len);

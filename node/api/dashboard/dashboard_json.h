@@ -17,6 +17,11 @@
  * lock's value, and any Redis client that knows the value can release the lock. */
 bool dashboard_hides_holders(struct slice ns);
 
+/* Returns true for the namespaces in which `tenure hold` and `tenure run` keep their own locks. The
+ * activity, the plot of grants and the contended keys leave these out, or one `hold` would count
+ * several times. */
+bool dashboard_is_internal(struct slice ns);
+
 /* Returns a JSON string. Bytes that are not valid UTF-8 become U+FFFD. */
 json_t *dashboard_json_text(struct slice text);
 json_t *dashboard_json_u64(uint64_t number);

@@ -191,7 +191,8 @@ static void collect(struct stream *stream, const struct watch_part *part)
     for (uint32_t i = 0; i < part->change_count; i++) {
         const struct change *change = &part->changes[i];
         CHECK(change->kind < KINDS_MAX);
-        if ((reads_all || access_may_read(access, caller, change->ns)) &&
+        if (!dashboard_is_internal(change->ns) &&
+            (reads_all || access_may_read(access, caller, change->ns)) &&
             stream->counts[change->kind]++ < EVENT_FEED_SHOWN_MAX) {
             stream->shown = stream->shown != NULL ? stream->shown : json_array();
             dashboard_json_append(stream->shown, dashboard_json_change(change));

@@ -6,6 +6,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
+#include "node/api/dashboard/dashboard_json.h"
 
 #define KIND_COUNT (CHANGE_KIND_RESTORED + 1u)
 
@@ -61,6 +62,9 @@ void history_add_changes(struct history *history, const struct changes *changes,
     for (uint32_t i = 0; i < changes_count(changes); i++) {
         struct change change = changes_get(changes, i);
         CHECK(change.kind < KIND_COUNT);
+        if (dashboard_is_internal(change.ns)) {
+            continue;
+        }
         uint64_t idx = history->kind_counts[change.kind]++ % HISTORY_CHANGES_MAX;
         struct stored_change *stored = &history->changes[change.kind][idx];
         stored->number = history->change_count++;

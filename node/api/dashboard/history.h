@@ -46,7 +46,7 @@ void history_destroy(struct history *history);
 /* Stores a sample, if the last one is HISTORY_PERIOD_MS old. Call it in every turn of the loop. */
 void history_turn(struct history *history, uint64_t now_ns);
 
-/* Counts and copies the changes of a log entry. */
+/* Counts and copies the changes of a log entry, except those of internal namespaces. */
 void history_add_changes(struct history *history, const struct changes *changes, uint64_t now_ns);
 
 /* Takes a sample of the present, without storing it. */
