@@ -9,6 +9,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "fsm/base/phrases.h"
+
 bool is_url(const char *socket)
 {
     return socket != NULL && strncasecmp(socket, "tenure://", strlen("tenure://")) == 0;
@@ -56,10 +58,10 @@ char *url_with_absolute_paths(const char *url)
 
 const char *url_advice_for(const struct tenure_failure *failure)
 {
-    if (strstr(failure->message, "only for root") != NULL) {
+    if (strstr(failure->message, PHRASE_ONLY_FOR_ROOT) != NULL) {
         return "Administration is local: run this on a node's host, without the URL.\n";
     }
-    if (strstr(failure->message, "it is of another cluster") != NULL) {
+    if (strstr(failure->message, PHRASE_OTHER_CLUSTER) != NULL) {
         return "Also check that the URL names the port of --api, not the one of --listen.\n";
     }
     return failure->error == TENURE_ERROR_DENIED ? "" : NULL;

@@ -20,6 +20,7 @@
 
 #include "client/net/fork_lock.h"
 #include "fsm/base/alloc.h"
+#include "fsm/base/phrases.h"
 
 #define PIECE_LEN 4096u /* the bytes decrypted at a time */
 /* How long OpenSSL's cleanup waits for our threads. One of them may never leave OpenSSL: a signal
@@ -335,7 +336,7 @@ static struct client_tls_failure describe_failure(const SSL *ssl, int error)
     if (verdict == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
         verdict == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
         verdict == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT) {
-        why = "its certificate is not trusted: it is of another cluster, needs another ca_file, "
+        why = "its certificate is not trusted: " PHRASE_OTHER_CLUSTER ", needs another ca_file, "
               "or the token file lacks the root or has an old one";
     } else if (verdict == X509_V_ERR_HOSTNAME_MISMATCH ||
                verdict == X509_V_ERR_IP_ADDRESS_MISMATCH) {
@@ -343,7 +344,7 @@ static struct client_tls_failure describe_failure(const SSL *ssl, int error)
     } else if (verdict != X509_V_OK) {
         why = X509_verify_cert_error_string(verdict);
     } else if (ERR_GET_REASON(code) == SSL_R_TLSV1_UNRECOGNIZED_NAME) {
-        why = "it has no certificate: it is a sidecar, or in no cluster yet";
+        why = "it has no certificate: it is a sidecar, or " PHRASE_NO_CLUSTER_YET;
     } else if (ERR_GET_REASON(code) == SSL_R_WRONG_VERSION_NUMBER) {
         why = "it does not speak TLS: is this the port of --api?";
     } else if (error == SSL_ERROR_ZERO_RETURN) {

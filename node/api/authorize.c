@@ -5,11 +5,14 @@
 
 #include <stdio.h>
 
+#include "fsm/base/phrases.h"
 #include "fsm/codec/command.h"
 
 #define SOCKET_CALLERS (CALLER_ADMIN | CALLER_EPHEMERAL_ADMIN | CALLER_LOCAL)
 
-#define DETAIL_NO_TOKEN "this port needs a token: send it with hello"
+#define DETAIL_NO_TOKEN   "this port needs a token: send it with hello"
+#define DETAIL_EPHEMERAL  PHRASE_EPHEMERAL_NO_ADMIN " administrative requests: ask a voter"
+#define DETAIL_ONLY_ADMIN PHRASE_ONLY_FOR_ROOT " and the node's own user"
 
 #define TEXT_OF(slice) (int)(slice).len, (const char *)(slice).base
 
@@ -35,10 +38,9 @@ const char *authorize(enum caller_kind caller, const struct proto_request *reque
         return "only for the Redis port";
     }
     if (proto_method_admin(request->method)) {
-        return caller == CALLER_EPHEMERAL_ADMIN
-                   ? "an ephemeral node takes no administrative requests: ask a voter"
-               : caller == CALLER_LOCAL ? "only for root and the node's own user"
-                                        : "only for root and the node's own user, at its socket";
+        return caller == CALLER_EPHEMERAL_ADMIN ? DETAIL_EPHEMERAL
+               : caller == CALLER_LOCAL         ? DETAIL_ONLY_ADMIN
+                                                : DETAIL_ONLY_ADMIN ", at its socket";
     }
     return caller == CALLER_REDIS ? "the Redis port offers single locks in its own namespaces only"
                                   : "the HTTP port changes nothing";
@@ -87,11 +89,11 @@ const char *authorize_explain(const struct policy *policy, const struct caller *
         return caller->has_token ? AUTHORIZE_DETAIL_TOKEN : DETAIL_NO_TOKEN;
     }
     if (policy->version == 0) {
-        return "only for root and the node's own user"; /* a purge in a cluster without rules */
+        return DETAIL_ONLY_ADMIN; /* a purge in a cluster without rules */
     }
     char who[96];
     if (ruling->principal.base != NULL) {
-        (void)snprintf(who, sizeof who, "principal %.*s", TEXT_OF(ruling->principal));
+        (void)snprintf(who, sizeof who, PHRASE_PRINCIPAL "%.*s", TEXT_OF(ruling->principal));
     } else {
         (void)snprintf(who, sizeof who, "%s", caller->address);
     }
@@ -100,13 +102,16 @@ const char *authorize_explain(const struct policy *policy, const struct caller *
     struct slice ns = ruling->need.ns;
     if (namespace_validate(ns, &violation) != STATUS_OK) {
         (void)snprintf(room, AUTHORIZE_DETAIL_LEN,
-                       "%s has no role in that namespace, whose name %s", who, violation.rule);
+                       "%s has no role in that" PHRASE_NAMESPACE ", whose name %s", who,
+                       violation.rule);
     } else if (ruling->owner_prefix.base != NULL) {
         (void)snprintf(room, AUTHORIZE_DETAIL_LEN,
-                       "%s may write in namespace %.*s only as an owner that begins with \"%.*s\"",
+                       "%s may write in" PHRASE_NAMESPACE
+                       " %.*s only as an owner that begins with \"%.*s\"",
                        who, TEXT_OF(ns), TEXT_OF(ruling->owner_prefix));
     } else {
-        (void)snprintf(room, AUTHORIZE_DETAIL_LEN, "%s lacks the role %s in namespace %.*s", who,
+        (void)snprintf(room, AUTHORIZE_DETAIL_LEN,
+                       "%s" PHRASE_LACKS_ROLE "%s in" PHRASE_NAMESPACE " %.*s", who,
                        policy_role_name(ruling->need.role), TEXT_OF(ns));
     }
     return room;

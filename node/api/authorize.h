@@ -4,11 +4,12 @@
 #define NODE_API_AUTHORIZE_H_
 
 #include "client/protocol/protocol.h"
+#include "fsm/base/phrases.h"
 #include "fsm/codec/policy.h"
 #include "node/api/caller.h"
 
 #define AUTHORIZE_DETAIL_LEN   512u
-#define AUTHORIZE_DETAIL_TOKEN "the token is wrong or was revoked"
+#define AUTHORIZE_DETAIL_TOKEN "the token is wrong or " PHRASE_REVOKED
 
 /* Returns NULL if this kind of caller may make the request at all, and otherwise a static string
  * with the reason. */

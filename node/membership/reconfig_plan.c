@@ -8,11 +8,12 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "fsm/base/phrases.h"
 
 #define RULE_TRANSFER_TARGET "must be a voter of this cluster"
 #define RULE_VOTER           RULE_TRANSFER_TARGET ", and not the leader"
 #define RULE_MEMBER          "must be a member of this cluster"
-#define RULE_LEADER          "must not be the leader: transfer leadership first"
+#define RULE_LEADER          "must not be the leader: " PHRASE_TRANSFER_FIRST
 #define RULE_REACHABLE                                                                             \
     "must be unreachable: run `tenure cluster leave` on a running member, or remove it with "      \
     "--force"

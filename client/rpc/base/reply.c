@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/digits.h"
+#include "fsm/base/phrases.h"
 
 _Static_assert((int)TENURE_OUTCOME_GRANTED == (int)OUTCOME_KIND_GRANTED &&
                    (int)TENURE_OUTCOME_GRACE == (int)OUTCOME_KIND_GRACE &&
@@ -163,10 +164,10 @@ struct tenure_outcome *reply_outcome(struct tenure_reply *reply, size_t idx)
 /* Returns the cure for a node's refusal, or NULL. Only the node's words tell two denials apart. */
 static const char *hint_for(enum status status, const char *message)
 {
-    if (status == STATUS_DENIED && strstr(message, "was revoked") != NULL) {
+    if (status == STATUS_DENIED && strstr(message, PHRASE_REVOKED) != NULL) {
         return "`tenure access token` makes a new token";
     }
-    if (status == STATUS_DENIED && strstr(message, " lacks the role ") != NULL) {
+    if (status == STATUS_DENIED && strstr(message, PHRASE_LACKS_ROLE) != NULL) {
         return "`tenure access grant` adds the role";
     }
     return status == STATUS_UNINITIALISED ? FAILURE_HINT_NO_CLUSTER : NULL;
@@ -208,7 +209,7 @@ void failure_add_hint(struct tenure_failure *failure, const char *hint)
 {
     if (failure != NULL && hint != NULL) {
         size_t len = strlen(failure->message);
-        put(failure->message + len, sizeof failure->message - len, "; hint: %s", hint);
+        put(failure->message + len, sizeof failure->message - len, PHRASE_HINT "%s", hint);
     }
 }
 

@@ -17,6 +17,7 @@
 #include "client/rpc/base/io.h"
 #include "client/rpc/base/process.h"
 #include "fsm/base/alloc.h"
+#include "fsm/base/phrases.h"
 #include "fsm/base/rng.h"
 #include "fsm/base/units.h"
 
@@ -266,9 +267,9 @@ static void begin_unix(struct dial *dial, struct attempt *attempt)
     enum status st = io_system()->connect(NULL, dial->plan.url->socket, &fd);
     if (st != STATUS_OK) {
         fail_attempt(dial, attempt, st,
-                     st == STATUS_DENIED ? "this user has no permission to open the socket"
-                     : access(dial->plan.url->socket, F_OK) != 0 ? "no such socket"
-                                                                 : "no node answers");
+                     st == STATUS_DENIED ? "this user has " PHRASE_SOCKET_PERMISSION
+                     : access(dial->plan.url->socket, F_OK) != 0 ? PHRASE_NO_SOCKET
+                                                                 : PHRASE_NO_NODE_ANSWERS);
         return;
     }
     attempt->stage = STAGE_HANDSHAKE;

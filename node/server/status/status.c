@@ -9,6 +9,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/digits.h"
+#include "fsm/base/phrases.h"
 #include "fsm/base/units.h"
 #include "node/dispatch/digest_vote.h"
 #include "node/dispatch/policy_sync.h"
@@ -636,7 +637,7 @@ static struct diagnosis diagnose(const struct status_sources *sources,
                                  const struct dispatch_health *health, const struct census *census)
 {
     if (view->state == REPLICA_STATE_EMPTY) {
-        return (struct diagnosis){"local", "this node belongs to no cluster yet"};
+        return (struct diagnosis){"local", "this " PHRASE_NO_CLUSTER " yet"};
     }
     if (view->state != REPLICA_STATE_RUNNING) {
         return (struct diagnosis){"local", "this node has stopped"};
