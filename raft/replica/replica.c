@@ -50,7 +50,7 @@ _Static_assert(REPLICA_INITIAL_VOTERS_MAX == DISK_INITIAL_VOTERS_MAX,
                "the identity names every initial voter");
 
 static enum status store_identity(struct replica *replica, const struct disk_identity *identity,
-                                  const char *what);
+                                  const char *event);
 static enum status bootstrap_cluster(struct replica *replica, const struct disk_identity *identity);
 static void config_default(struct replica_config *config);
 static enum status open_disk(struct replica *replica, char *out_why);
@@ -245,7 +245,7 @@ static enum status bootstrap_cluster(struct replica *replica, const struct disk_
     if (op_validate(&bootstrap, &violation) != STATUS_OK) {
         return STATUS_INVALID;
     }
-    enum status status = store_identity(replica, identity, "init");
+    enum status status = store_identity(replica, identity, "init_failed");
     if (status != STATUS_OK) {
         return status;
     }
@@ -264,7 +264,7 @@ enum status replica_join_cluster(struct replica *replica, const struct cluster_i
     if (node_id == 0 || is_initial_voter(&identity)) {
         return STATUS_INVALID;
     }
-    enum status status = store_identity(replica, &identity, "join");
+    enum status status = store_identity(replica, &identity, "join_failed");
     if (status != STATUS_OK) {
         return status;
     }
@@ -292,7 +292,7 @@ enum status replica_follow_generation(struct replica *replica,
     } else if (status == STATUS_UNKNOWN) {
         guard_fail(replica->guard, status, detail.text);
     } else {
-        replica_log(replica, 0, "event=follow_failed status=%s detail=\"%s\"", status_name(status),
+        replica_log(replica, 0, "follow_failed", " status=%s detail=\"%s\"", status_name(status),
                     detail.text);
     }
     return status;
@@ -308,11 +308,11 @@ void replica_change_id(struct replica *replica, uint64_t node_id)
     replica->raft.id = node_id;
 }
 
-/* Stores the node's identity; `what` names the operation in the log. If it is unknown whether the
+/* Stores the node's identity; a failure is logged as `event`. If it is unknown whether the
  * identity reached the disk, the node stops. If it continued as an empty node, it could be asked
  * again and wrongly answer that no bootstrap was begun. */
 static enum status store_identity(struct replica *replica, const struct disk_identity *identity,
-                                  const char *what)
+                                  const char *event)
 {
     struct disk_detail detail = {""};
     enum status status = STATUS_OK;
@@ -323,8 +323,8 @@ static enum status store_identity(struct replica *replica, const struct disk_ide
         replica->identity = *identity;
     }
     if (status != STATUS_OK) {
-        replica_log(replica, 0, "event=%s_failed status=%s detail=\"%s\"", what,
-                    status_name(status), detail.text);
+        replica_log(replica, 0, event, " status=%s detail=\"%s\"", status_name(status),
+                    detail.text);
     }
     if (status == STATUS_UNKNOWN) {
         replica->opening = true;
@@ -748,7 +748,7 @@ static void on_disk_failure(void *ctx, enum status status, const char *detail)
 static void on_disk_report(void *ctx, const char *line)
 {
     struct replica *replica = ctx;
-    replica->callbacks.on_log(replica->callbacks.ctx, 1, line);
+    replica->callbacks.on_log(replica->callbacks.ctx, 1, NULL, line);
 }
 
 /* Begins to close the replica. Operations that were not submitted to libraft fail here; entries

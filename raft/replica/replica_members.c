@@ -288,7 +288,7 @@ static enum status begun(struct replica *replica, int code)
         replica->change.running = false;
         return status_from_raft(code);
     }
-    replica_log(replica, 2, "event=change node=%016" PRIx64 " role=%s", replica->change.node_id,
+    replica_log(replica, 2, "change", " node=%016" PRIx64 " role=%s", replica->change.node_id,
                 role_name(replica->change.role));
     return STATUS_OK;
 }
@@ -323,9 +323,9 @@ static void finish_change(struct replica *replica)
 {
     struct replica_change change = replica->change;
     replica->change = (struct replica_change){0};
-    replica_log(replica, change.status == STATUS_OK ? 2 : 1,
-                "event=change_done node=%016" PRIx64 " role=%s status=%s", change.node_id,
-                role_name(change.role), status_name(change.status));
+    replica_log(replica, change.status == STATUS_OK ? 2 : 1, "change_done",
+                " node=%016" PRIx64 " role=%s status=%s", change.node_id, role_name(change.role),
+                status_name(change.status));
     replica_enter(replica);
     change.cb(change.ctx, change.status);
     replica_leave(replica);

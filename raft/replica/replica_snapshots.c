@@ -418,7 +418,7 @@ static void raise_problem(struct replica_snapshots *snapshots, enum replica_prob
 {
     struct replica *replica = snapshots->replica;
     if (replica->now_ns >= snapshots->problems_until_ns[problem]) {
-        replica_log(replica, 1, "event=%s detail=\"%s\"", event, snapshots->problems[problem]);
+        replica_log(replica, 1, event, " detail=\"%s\"", snapshots->problems[problem]);
     }
     snapshots->problems_until_ns[problem] = replica->now_ns + for_ns;
 }

@@ -175,14 +175,16 @@ uint64_t replica_now(struct replica *replica)
     return replica->now_ns;
 }
 
-void replica_log(struct replica *replica, int level, const char *format, ...)
+void replica_log(struct replica *replica, int level, const char *event, const char *format, ...)
 {
     char text[512];
+    size_t len = (size_t)snprintf(text, sizeof text, "event=%s", event);
+    CHECK(len < sizeof text);
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(text, sizeof text, format, args);
+    (void)vsnprintf(text + len, sizeof text - len, format, args);
     va_end(args);
-    replica->callbacks.on_log(replica->callbacks.ctx, level, text);
+    replica->callbacks.on_log(replica->callbacks.ctx, level, event, text);
 }
 
 /* Runs libraft's tick if it is due. A leader ticks on time, since it sends heartbeats and checks
@@ -454,7 +456,7 @@ static void view_turn(struct replica *replica)
     if (view.role != reported->role || view.leader != reported->leader ||
         view.serving != reported->serving) {
         static const char *const roles[] = {"none", "spare", "standby", "voter"};
-        replica_log(replica, 3, "event=role role=%s leader=%d serving=%d term=%" PRIu64,
+        replica_log(replica, 3, "role", " role=%s leader=%d serving=%d term=%" PRIu64,
                     roles[view.role], view.leader, view.serving, view.term);
     }
     replica->reported = view;

@@ -56,10 +56,11 @@ static void on_fatal(void *ctx, enum status status, const char *detail)
     node->fatals++;
 }
 
-static void no_log(void *ctx, int level, const char *text)
+static void no_log(void *ctx, int level, const char *event, const char *text)
 {
     (void)ctx;
     (void)level;
+    (void)event;
     (void)text;
 }
 

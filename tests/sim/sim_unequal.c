@@ -181,11 +181,11 @@ void sim_unequal_on_send(struct sim_node *from, uint64_t peer_id, bool bulk, str
     }
 }
 
-void sim_unequal_on_log(struct sim_node *node, const char *text)
+void sim_unequal_on_log(struct sim_node *node, const char *event, const char *text)
 {
     struct sim *sim = node->sim;
-    if (sim->unequal != NULL && sim->config.accidents == NULL &&
-        strstr(text, "event=log_went_back") != NULL) {
+    if (sim->unequal != NULL && sim->config.accidents == NULL && event != NULL &&
+        strcmp(event, "log_went_back") == 0) {
         sim_fail(sim, "node %u reports lost entries, but none were lost: %s", node->idx, text);
     }
 }

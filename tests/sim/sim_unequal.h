@@ -44,6 +44,6 @@ void sim_unequal_on_send(struct sim_node *from, uint64_t peer_id, bool bulk, str
 
 /* Called for each line of a replica's log. Fails the run if a leader reports that a follower has
  * lost entries, since only an accident can cause that. */
-void sim_unequal_on_log(struct sim_node *node, const char *text);
+void sim_unequal_on_log(struct sim_node *node, const char *event, const char *text);
 
 #endif

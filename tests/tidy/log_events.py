@@ -118,11 +118,10 @@ EVENTS = {
 
 # Where a call takes its event from a variable: the variable, and what finds the names in it.
 INDIRECT = {
-    "event": r'(?:refuse_start\(node, |\*out_event = )"(\w+)"',
+    "event": r'(?:refuse_start\(node, |\*out_event = |raise_problem\(snapshots,[^;"]*'
+             r'|store_identity\(replica, [^;"]*)"(\w+)"',
     "check->event": r'struct address_check \w+ = \{[^}]*, "(\w+)"',
     "config->certificate_retained_event": r'\.certificate_retained_event = "(\w+)"',
-    "%s": r'raise_problem\(snapshots,[^;"]*"(\w+)"\);',
-    "%s_failed": r'store_identity\(replica, [^;"]*"(\w+)"\);',
 }
 # A call that chooses its level and its event together logs these at the level `info`.
 INFO_EVENTS = {"ephemeral_member_removed", "member_back", "state_agrees"}
@@ -160,14 +159,9 @@ def logged_events(code: str) -> Iterator[str]:
         _, level, event = first_arguments(code, call.end())
         if QUIET_LEVELS.fullmatch(level):
             continue
-        if call[1] == "replica_log":
-            names = re.findall(r'^"event=([\w%]+)', event)
-        else:
-            names = re.findall(r'"(\w+)"', event)
-        for name in names or [event]:
+        for name in re.findall(r'"(\w+)"', event) or [event]:
             if name in INDIRECT:
-                pattern = name if "%s" in name else "%s"
-                yield from (pattern % found for found in re.findall(INDIRECT[name], code))
+                yield from re.findall(INDIRECT[name], code)
             else:
                 yield name
 
@@ -188,7 +182,7 @@ def main() -> int:
     for planted in ('LOG_EVENT(log, LOG_LEVEL_WARN, "new", log_u64("a", 1));',
                     'log_event(log, fine ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR, "new");',
                     "log_write(log, level, name, NULL, 0);",
-                    'replica_log(replica, 1, "event=new: text");',
+                    'replica_log(replica, 1, "new", ": text");',
                     'refuse_start(node, "new", st, why);'):
         if len(faults(f"{code} {planted}", findings_code)) == len(found):
             found.append(f"this check misses {planted}")

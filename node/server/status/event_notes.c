@@ -106,7 +106,6 @@ struct event_notes {
     struct streak streaks[ROW_COUNT];
 };
 
-static struct slice event_of(const struct log_line *line);
 static bool is_going_on(const struct streak *streak, uint64_t now_ns);
 static void append_field(const struct log_field *field, char detail[DETAIL_LEN]);
 
@@ -122,9 +121,8 @@ void event_notes_destroy(struct event_notes *notes)
 
 void event_notes_record(struct event_notes *notes, const struct log_line *line, uint64_t now_ns)
 {
-    struct slice event = event_of(line);
     size_t idx = 0;
-    while (idx < ROW_COUNT && !slice_equal(event, slice_text(rows[idx].event))) {
+    while (idx < ROW_COUNT && strcmp(line->event, rows[idx].event) != 0) {
         idx++;
     }
     if (idx == ROW_COUNT) {
@@ -159,21 +157,6 @@ void event_notes_add_status(const struct event_notes *notes, bool has_cluster, u
         fields_add_text(out, row->what_field, what);
         fields_add_text(out, row->advice_field, row->advice);
     }
-}
-
-/* The replica's events are all logged as `replica`, with a text that begins "event=NAME ". */
-static struct slice event_of(const struct log_line *line)
-{
-    const size_t prefix_len = strlen("event=");
-    if (strcmp(line->event, "replica") != 0 || line->fields[0].text.len < prefix_len) {
-        return slice_text(line->event);
-    }
-    struct slice text = line->fields[0].text;
-    size_t end = prefix_len;
-    while (end < text.len && text.base[end] != ' ') {
-        end++;
-    }
-    return slice_from(text.base + prefix_len, end - prefix_len);
 }
 
 static bool is_going_on(const struct streak *streak, uint64_t now_ns)

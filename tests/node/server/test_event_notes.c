@@ -64,7 +64,7 @@ UNIT(test_event_notes__of_joining_ends_with_the_join)
 {
     struct event_notes *notes = event_notes_create();
     record(notes, "replica", log_text("what", "full"), 0);
-    record(notes, "replica", log_text("what", "event=join_failed status=IO"), 0);
+    record(notes, "join_failed", log_text("what", "event=join_failed status=IO"), 0);
     assert_non_null(strstr(note_at(notes, false, 0), "status=IO"));
     assert_string_equal(note_at(notes, true, 0), "");
     event_notes_destroy(notes);
