@@ -102,7 +102,7 @@ class Contender(Member):
         if self.must_withdraw:
             return 0
         if at_ns >= self.lapse_ns:
-            return 0 if self in line.lapsed(line.turns) else NEVER_NS
+            return 0 if self in line.lapsed(line.lapsed_askers) else NEVER_NS
         if not self._polled_ns or self.calls != self._calls_heard:
             return 0
         return min(self._polled_ns + self._pause_ns(), latest_ns)

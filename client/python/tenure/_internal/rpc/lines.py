@@ -39,7 +39,7 @@ _SPARE = 8  # The front of a longer line has so many more than the key has place
 _DOUBTFUL_SPARE = 32  # as many as one failure leaves: a front, and the polls that were under way
 _PLACES_IN_TROUBLE = 16  # After a failure, each member of the front costs a handshake.
 _TROUBLE_NS = 30_000 * NS_PER_MS
-_TURNS_MAX = 16  # as many as there are slots for polls
+_LAPSED_ASKERS_MAX = 16  # as many as there are slots for polls
 _WIDE = 20  # A front moves up once about this part of it has left, since each move is a search.
 _CALLS_MAX = 4  # When a member leaves, so many poll at once if the key has several places.
 _HEAD = 32  # Most searches end within so many members, and so need no copy of the whole line.
@@ -102,7 +102,8 @@ class Line:
     def __init__(self, places: int, has_rear: bool) -> None:
         """In a line that ``has_rear``, members can stay behind the front."""
         self.places, self.has_rear = places, has_rear
-        self.turns = min(places, _TURNS_MAX) if has_rear else 1  # lapsed members that ask at once
+        # So many lapsed members ask at once.
+        self.lapsed_askers = min(places, _LAPSED_ASKERS_MAX) if has_rear else 1
         # The references are weak so that an interrupt on the way out cannot block the line.
         self._ranked: list[_Entry] = []
         self._polling: list[_Entry] = []  # those of them that do not wait at the node
@@ -191,7 +192,7 @@ class Line:
         """That member has just drawn a new ticket. Those that may have drawn beside it are spared,
         since the key has a place for each of them."""
         behind = dropwhile(lambda one: one is not member, self.members())
-        for one in islice(behind, self.turns, None):
+        for one in islice(behind, self.lapsed_askers, None):
             if one.rank and not (one.is_at_node or one.must_withdraw):
                 one.must_withdraw = one.expiry_ms is None or clock_ms <= one.expiry_ms
                 one.lapse_ns, self.may_have_lapsed = 0, True
@@ -231,7 +232,7 @@ class Line:
         """Wakes the members that have something new to do."""
         self.arranged_ns = now_ns()
         if self.may_have_lapsed:
-            for one in self.lapsed(self.turns):
+            for one in self.lapsed(self.lapsed_askers):
                 one.wake()
         if self.has_rear:
             self._fill_front()
