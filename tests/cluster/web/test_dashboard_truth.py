@@ -1,8 +1,10 @@
 """What the dashboard says about a key is true, stays true, and can be found."""
+import contextlib
 import json
+import time
 
 from dashboard_bed import HOUR_MS, get, open_dashboard
-from harness import check
+from harness import check, wait_until
 from held_commands import WAITS, Held, leave
 
 
@@ -39,3 +41,67 @@ def case_dashboard_hold_is_one_grant() -> None:
             browser.driver.refresh()
         plotted = json.loads(get(node, "/api/overview")[1])["sample"]
         check((plotted["grants"], plotted["releases"]) == ("2", "0"), plotted)
+
+
+def case_dashboard_counts_each_waiter_once() -> None:
+    """Processes with one owner name also wait for each other, in an internal namespace."""
+    with open_dashboard() as (browser, cluster, node, api), contextlib.ExitStack() as stack:
+        def start() -> Held:
+            return stack.enter_context(Held(cluster, node, "f", "--fair", "--owner", "X", *WAITS))
+
+        def check_two_wait() -> None:
+            cells = "#queue-rows :is(.name, .number)"
+            browser.wait_for_all(cells, ["f", "default", "locked", "2"])
+            until_s = time.monotonic() + 4  # the page searches twice in that time
+            while time.monotonic() < until_s:
+                check((seen := browser.texts(cells)) == ["f", "default", "locked", "2"], seen)
+                time.sleep(0.1)
+
+        first = start()
+        check(first.line().startswith("in "), "the command did not run")
+        start()
+        start()
+        check_two_wait()
+
+        # Another owner gets the key. The next process gets a ticket, and so stops polling.
+        api.send("acquire", key="f", owner="Y", ttl_ms=HOUR_MS, wait_ms=55_000, deadline_ms=60_000)
+        browser.wait_for("#queue-note", "3 waiting")
+        leave(first)
+        wait_until(lambda: [share["owner"] for share in json.loads(
+            get(node, "/api/shares", ns="default", key="f")[1])["shares"]] == ["X"], "a ticket")
+        polling = json.loads(get(node, "/api/queues", why=1)[1])["queues"]
+        check([row["waiting"] for row in polling] == ["1"], f"without a ticket wait {polling}")
+        check_two_wait()
+
+
+def case_dashboard_free_key_is_free() -> None:
+    """A caller that polls counts as a waiter between its attempts, also once a key is free."""
+    with open_dashboard() as (browser, _, _, api):
+        def shows(*uses: str) -> bool:
+            for key in "ab":
+                api.result("owner", key=key, waiter="poller")
+            return bool(browser.texts("#queue-rows td:nth-child(2)") == list(uses))
+
+        api.many("claim", ["a", "b"], owner="holder", ttl_ms=HOUR_MS)
+        wait_until(lambda: shows("locked", "locked"), "both keys are locked", pause_s=0.1)
+        api.many("release", ["a", "b"], owner="holder")
+        wait_until(lambda: shows("free", "free"), "both keys are free", pause_s=0.1)
+        browser.wait_for("#queue-note", "a: free · 1 waiting")
+
+
+def case_dashboard_counts_go_on() -> None:
+    with open_dashboard() as (browser, _, _, api):
+        for at in range(0, 35_000, 5000):
+            api.many("claim", [f"{n:05}" for n in range(at, at + 5000)], ns="large", owner="many",
+                     ttl_ms=HOUR_MS, deadline_ms=20000)
+        browser.driver.refresh()
+        browser.wait_for("#owner-note", "only the first")
+        browser.click("#count-all")
+        browser.wait_for("#owner-note", "as of")
+        api.claim("k", ns="small", owner="one", ttl_ms=HOUR_MS)
+        browser.wait_for_all("#namespace-rows tr", ["large35,000", "small1"])
+        check(browser.texts("#owner-rows tr") == ["many35,000"], "the count of all is gone")
+        api.result("purge", ns="large", deadline_ms=20000)
+        browser.wait_for_all("#namespace-rows tr", ["small1"])
+        wait_until(lambda: browser.texts("#owner-rows tr, #owner-note, #count-all") ==
+                   ["1 owner", "one1"], "the owners are counted again", 40, pause_s=0.2)
