@@ -105,3 +105,17 @@ def case_dashboard_counts_go_on() -> None:
         browser.wait_for_all("#namespace-rows tr", ["small1"])
         wait_until(lambda: browser.texts("#owner-rows tr, #owner-note, #count-all") ==
                    ["1 owner", "one1"], "the owners are counted again", 40, pause_s=0.2)
+
+
+def case_dashboard_emoji_are_shown_as_typed() -> None:
+    """The same characters are spelled out wherever they would be invisible."""
+    heart, coder = "\u2764\ufe0f", "\U0001f469\u200d\U0001f4bb"
+    scotland = "\U0001f3f4\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f"
+    shown = {key: key for key in (f"{heart} health", "1\ufe0f\u20e3", scotland)} | {
+        "a\ufe0f": "a\\u{fe0f}", "1\ufe0f": "1\\u{fe0f}", "a\u200db": "a\\u{200d}b",
+        f"{heart}\ufe0f": f"{heart}\\u{{fe0f}}", f"{coder}\u200d": f"{coder}\\u{{200d}}",
+        f"{heart}\U000e0067\u202e": f"{heart}\\u{{e0067}}\\u{{202e}}"}
+    with open_dashboard() as (browser, _, _, api):
+        api.many("claim", list(shown), owner=f"{coder} dev", ttl_ms=HOUR_MS)
+        browser.wait_for_all("td.key", [shown[key] for key in sorted(shown)])
+        browser.wait_for_all("td.owner", [f"{coder} dev"] * len(shown))

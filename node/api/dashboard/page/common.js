@@ -54,9 +54,13 @@ export const isPressed = (button) => button.getAttribute("aria-pressed") === "tr
 export const setPressed = (button, pressed) => button.setAttribute("aria-pressed", pressed);
 
 // Characters that are invisible or reorder their neighbours could make one name look like another.
+// Within one of Unicode's emoji they have a visible effect.
+const EMOJI_OR_INVISIBLE = new RegExp(String.raw`(\p{RGI_Emoji})|[^\P{Cc}\n\t]|` +
+  String.raw`[\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u2800]`, "gv");
+
 export function visible(text) {
-  return text.replace(/[^\P{Cc}\n\t]|[\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\u2800]/gu,
-    (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+  return /^[ -~]*$/.test(text) ? text : text.replace(EMOJI_OR_INVISIBLE,
+    (character, emoji) => emoji ?? `\\u{${character.codePointAt(0).toString(16)}}`);
 }
 
 export function name(text) {
