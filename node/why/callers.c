@@ -241,6 +241,8 @@ void callers_begin(struct callers *callers, const struct seen_call *call)
     const struct op *op = &call->request->op;
     if (call->process != NULL && call->request->wait_ms > 0) {
         uint64_t hash = hash_of_wait(callers, op->ns, op->keys[0].key, op->owner);
+        /* The caller no longer polls by reads, and must not count as two waiters. */
+        drop_record(callers, *find_record(callers, hash ^ call->process->id));
         struct record *wait = put_wait(callers, hash, call, slice_text(""));
         wait->count++;
         if (wait->is_hidden) {

@@ -291,9 +291,11 @@ static void enter_namespace(struct search *search, const struct name *name)
  * that asks about owners must not, or it would confirm a guess. */
 static bool may_list_namespace(const struct search *search)
 {
+    struct slice ns = slice_from(search->ns.bytes, search->ns.len);
     bool asks_owners = search->kind == SEARCH_KIND_OWNERS || search->owner_len > 0;
     return search->kind != SEARCH_KIND_NAMESPACES && may_read_namespace(search) &&
-           !(asks_owners && dashboard_hides_holders(slice_from(search->ns.bytes, search->ns.len)));
+           !(asks_owners && dashboard_hides_holders(ns)) &&
+           !(search->kind == SEARCH_KIND_QUEUES && dashboard_is_internal(ns));
 }
 
 static bool is_full(const struct search *search)

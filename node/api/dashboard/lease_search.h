@@ -20,8 +20,9 @@
  * rows of that flag.
  *
  * With `why`, a search for queues instead counts the waiters without a ticket, by the key that
- * blocks them. It asks all members about each namespace, and leaves out a namespace's keys beyond
- * `limit`. Either search for queues answers with what it has after about a second.
+ * blocks them, and does not tell whether that key is in use. It asks all members about each
+ * namespace, and leaves out a namespace's keys beyond `limit`. Either search for queues skips the
+ * internal namespaces, and answers with what it has after about a second.
  *
  * A search for owners walks the leases too, and answers with "counts": {owner: leases}, for the
  * part that it has walked; the page adds the parts up. It skips namespaces with hidden owners. A

@@ -82,7 +82,7 @@ def case_dashboard_free_key_is_free() -> None:
                 api.result("owner", key=key, waiter="poller")
             return bool(browser.texts("#queue-rows td:nth-child(2)") == list(uses))
 
-        api.many("claim", ["a", "b"], owner="holder", ttl_ms=HOUR_MS)
+        api.many("claim", ["a", "b", "other"], owner="holder", ttl_ms=HOUR_MS)
         wait_until(lambda: shows("locked", "locked"), "both keys are locked", pause_s=0.1)
         api.many("release", ["a", "b"], owner="holder")
         wait_until(lambda: shows("free", "free"), "both keys are free", pause_s=0.1)
