@@ -213,7 +213,7 @@ $("lease-rows").addEventListener("click", (event) => {
   }
 });
 document.addEventListener("keydown", (event) => {
-  if (event.key === "/" && event.target !== $("search") && !$("lease").open) {
+  if (event.key === "/" && !(event.target instanceof HTMLInputElement) && !$("lease").open) {
     event.preventDefault();
     $("search").focus();
   }
