@@ -200,6 +200,12 @@ static json_t *json_of_share(const struct share_view *share, uint64_t clock_ms)
     dashboard_json_set(object, "waits", json_boolean(share->waiting));
     dashboard_json_set(object, "key", dashboard_json_text(share->key));
     dashboard_json_set(object, "owner", dashboard_json_text(share->owner));
+    if (!share->waiting) {
+        dashboard_json_set(object, "state", json_string(lease_state_name(share->state)));
+        dashboard_json_set(object, "token", dashboard_json_u64(share->token));
+        dashboard_json_set(object, "left_ms",
+                           dashboard_json_u64(sub_or_zero_u64(share->expiry_ms, clock_ms)));
+    }
     set_amount(object, "weight", share->weight);
     set_amount(object, "limit", share->limit);
     dashboard_json_set(object, "for_ms",

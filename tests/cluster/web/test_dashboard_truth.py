@@ -1,6 +1,8 @@
 """What the dashboard says about a key is true, stays true, and can be found."""
 import contextlib
 import json
+import os
+import socket
 import time
 
 from dashboard_bed import HOUR_MS, get, open_dashboard
@@ -119,3 +121,36 @@ def case_dashboard_emoji_are_shown_as_typed() -> None:
         api.many("claim", list(shown), owner=f"{coder} dev", ttl_ms=HOUR_MS)
         browser.wait_for_all("td.key", [shown[key] for key in sorted(shown)])
         browser.wait_for_all("td.owner", [f"{coder} dev"] * len(shown))
+
+
+def case_dashboard_names_the_processes_of_a_contended_key() -> None:
+    for options in [], ["--limit", "1"]:
+        with open_dashboard() as (browser, cluster, node, _), \
+                Held(cluster, node, "k", *options, *WAITS) as holder:
+            check(holder.line().startswith("in "), "the command did not run")
+            with Held(cluster, node, "k", *options, *WAITS) as waiter:
+                browser.wait_for_all("#share-rows .tag", ["holds", "waits 1"])
+                for row, held in (1, holder), (2, waiter):
+                    browser.click(f"#share-rows tr:nth-child({row})")
+                    browser.wait_for("#lease-why p",
+                                     f"pid {held.process.pid} on {socket.gethostname()[:64]}")
+                    browser.press("ESCAPE")
+
+
+def case_dashboard_search_finds_the_holders_of_a_semaphore() -> None:
+    """They are listed once each among the other matches, across pages and under a filter."""
+    permits = {"!permits": [{"key": "GPUs", "weight": 1, "limit": 40}]}
+    holders = ["gpus-both", *(f"job-{n:02}" for n in range(30))]
+    with open_dashboard() as (browser, _, node, api):
+        for key in holders:
+            api.one("acquire", key, owner=f"of-{key[-2:]}", ttl_ms=HOUR_MS, **permits)
+        api.many("claim", ["a-gpus", "job-other", "z-gpus"], owner="plain", ttl_ms=HOUR_MS)
+        matches = ["a-gpus", *holders, "z-gpus"]
+        browser.press("/", "gpus", "ENTER")
+        browser.wait_for_all("td.key button", matches[:25])
+        browser.click("#next")
+        browser.wait_for_all("td.key button", matches[25:])
+        browser.open(f"http://127.0.0.1:{node.http_port}/?q=gpus&owner=of-07")
+        browser.wait_for_all("td.key .name", ["GPUs", "job-07"])
+        browser.click("td.key button")
+        browser.wait_for("#lease-why p", f"pid {os.getpid()}")

@@ -4,6 +4,7 @@
 import { $, ask, duration, exact, html, name, ownerName, plural, route, setChildren, setPressed,
   setText, withheld } from "./common.js";
 import { showDetails } from "./details.js";
+import { findHolders } from "./holders.js";
 import { permitKeyOf } from "./queues.js";
 import { onView, setView, view } from "./view.js";
 
@@ -32,11 +33,12 @@ let leases = [];
 let run = 0; // a search ends when a later one has begun
 let refreshAt = 0;
 let typing = 0;
+let mayHavePermits = true;
 
 const idOf = (lease) => `${lease.ns} ${lease.key}`;
 
 function cells(lease) {
-  const permitKey = permitKeyOf(lease);
+  const permitKey = lease.permit ?? permitKeyOf(lease);
   const share = Math.min(1, lease.left_ms / lease.ttl_ms).toFixed(2);
   return [
     html("td", { class: "key" }, html("div", {},
@@ -47,7 +49,8 @@ function cells(lease) {
     html("td", { class: "owner" }, lease.hidden ? withheld() : ownerName(lease.owner)),
     html("td", { class: "token" }, lease.token),
     html("td", { class: "left" },
-      html("progress", { value: share, class: share < 0.25 ? "low" : "", "aria-hidden": true }),
+      lease.ttl_ms &&
+        html("progress", { value: share, class: share < 0.25 ? "low" : "", "aria-hidden": true }),
       duration(Number(lease.left_ms))),
     html("td", { class: "held number" }, duration(Number(lease.held_ms))),
   ];
@@ -78,11 +81,11 @@ function show(note, title, ...hint) {
   $("next").setAttribute("aria-disabled", !nextStart);
 }
 
-function showResult(note) {
+function showResult(...notes) {
   const first = (starts.length - 1) * PAGE;
   const range = leases.length > 0 && `${exact(first + 1)}–${exact(first + leases.length)}`;
   const count = first === 0 && !nextStart && plural(leases.length, "lease");
-  const text = [range && (count || range), note].filter(Boolean).join(" · ");
+  const text = [range && (count || range), ...notes].filter(Boolean).join(" · ");
   if (first > 0) {
     show(text, "No more leases");
   } else if (view.q.trim() || view.state || view.owner || view.namespace) {
@@ -104,13 +107,32 @@ function choosePage(found, order) {
   $("sort-warning").hidden = !order || found.length <= SORTED_MAX;
 }
 
+// The node's order. A space sorts before every character of a namespace.
+function byBytes(a, b) {
+  const [left, right] = [a, b].map((lease) => new TextEncoder().encode(idOf(lease)));
+  const at = left.findIndex((byte, index) => byte !== right[index]);
+  return at < 0 ? left.length - right.length : left[at] - (right[at] ?? -1);
+}
+
+// Merges the holders behind `start` into the leases that the node has found from there.
+function withHolders(found, holders, start) {
+  const all = new Map(found.map((lease) => [idOf(lease), lease]));
+  for (const holder of holders) {
+    if (!start.ns || byBytes(holder, { ns: start.ns, key: start.after }) > 0) {
+      all.set(idOf(holder), { ...holder, ...all.get(idOf(holder)) });
+    }
+  }
+  return [...all.values()].sort(byBytes);
+}
+
 async function search() {
   const own = ++run;
   const { sort, ...filter } = { ...view, q: view.q.trim() };
   const order = ORDERS.get(sort);
   const wanted = (order ? SORTED_MAX : PAGE) + 1; // one more tells whether there are more
   const found = [];
-  let cursor = order ? {} : starts.at(-1);
+  const start = order ? {} : starts.at(-1);
+  let cursor = start;
   let examined = 0;
   let requests = 0;
   refreshAt = Infinity;
@@ -135,14 +157,21 @@ async function search() {
     examined += Number(reply.examined);
     cursor = reply.next;
   }
-  choosePage(found, order);
+  const shared = filter.q && mayHavePermits
+    ? await findHolders(filter).catch(() => ({ hasMore: true })) : {};
+  if (own !== run) {
+    return;
+  }
+  choosePage(shared.holders ? withHolders(found, shared.holders, start) : found, order);
+  requests += shared.requests ?? 0;
   const isLong = examined > REFRESHED_LEASES_MAX;
   refreshAt = isLong ? Infinity : Date.now() + REFRESH_MS * requests;
-  showResult(isLong &&
+  showResult(shared.hasMore && "some holders of semaphores may be missing", isLong &&
     `searched ${plural(examined, "lease")}; Enter in the search field repeats it`);
 }
 
-export function refreshLeases() {
+export function refreshLeases({ status }) {
+  mayHavePermits = status.permits !== "0";
   if (Date.now() >= refreshAt) {
     search();
   }

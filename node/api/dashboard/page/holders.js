@@ -1,0 +1,28 @@
+// The holders of the semaphores that a search names. A listed lease does not name its permits, so
+// the node's search for leases cannot find these.
+import { ask, route } from "./common.js";
+
+const SEMAPHORES_MAX = 10; // each takes a request
+
+// Returns the holders as leases without a TTL, the requests that this took, and whether there are
+// more holders.
+export async function findHolders({ q, state, owner, namespace }) {
+  const semaphores = [];
+  let requests = 0;
+  for (let cursor = {}; cursor && semaphores.length <= SEMAPHORES_MAX; requests++) {
+    const reply = await ask(route("api/queues", { q, namespace, ...cursor }));
+    semaphores.push(...reply.queues.filter(({ used }) => Number(used) > 0));
+    cursor = reply.next;
+  }
+  const holders = [];
+  let hasMore = semaphores.length > SEMAPHORES_MAX;
+  for (const { ns, key } of semaphores.slice(0, SEMAPHORES_MAX)) {
+    const { shares, holding } = await ask(route("api/shares", { ns, key }));
+    const held = shares.filter((share) => !share.waits);
+    holders.push(...held.map((share) => ({ ...share, ns, permit: key, held_ms: share.for_ms })));
+    hasMore ||= held.length < Number(holding);
+    requests++;
+  }
+  const passes = (lease) => (!state || lease.state === state) && (!owner || lease.owner === owner);
+  return { holders: holders.filter(passes), requests, hasMore };
+}
