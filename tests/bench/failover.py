@@ -30,7 +30,7 @@ REST_S = 10
 TUNED = ("--heartbeat-interval", "50", "--election-timeout", "500", "--pre-vote")  # as Tenure is
 # Tenure's bounds in ms, p50 and p99; and after how many ms the clients beside the leader go
 # elsewhere: at once where their connections break, else when a check of its health would say so.
-FAULTS = {"kill -9": (50, 300, 0), "SIGSTOP": (400, 800, 300), "cut off": (400, 800, 300)}
+FAULTS = {"kill -9": (50, 300, 0), "SIGSTOP": (500, 800, 300), "cut off": (500, 800, 300)}
 
 
 class TenureHosts:

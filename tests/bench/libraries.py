@@ -75,7 +75,7 @@ def case_python(trial: Trial) -> None:
     trial.interleave({row: {name: functools.partial(play, name, *load) for name in systems}
                       for row, load in PYTHON_LOADS.items()})
     for row, alone, replicated in (("threads", 0.7, 1), ("threads/32", 0.7, 0.65),
-                                   ("asyncio", 2, 3), ("python/lock", 0.43, 0.7)):
+                                   ("asyncio", 1.4, 2.5), ("python/lock", 0.43, 0.7)):
         bound_pairs(trial, row, alone, replicated)
     cost = trial.ratio("python/take", ONE_VOTER, REDIS, "client_us")
     trial.at_most("Python's processor time for a blocking take over redis-py", cost, 1.3, goal=1)

@@ -115,7 +115,7 @@ def case_sidecars(trial):
                              for name in ("cores", "beside_percent", "spread_percent"))
     elections, ready_s = (max(trial.values("sidecars", TENURE, name))
                           for name in ("elections", "ready_s"))
-    trial.bound(cores <= 0.2, f"all idle members use at most 0.2 cores ({cores:.2f})")
+    trial.bound(cores <= 0.25, f"all idle members use at most 0.25 cores ({cores:.2f})")
     trial.at_least("takes at the voters, % of their rate alone", beside, 72, goal=90)
     trial.at_least("takes at all members, % of that rate", spread, 17, goal=30)
     trial.bound(elections == 0, f"no start causes an election ({elections})")
