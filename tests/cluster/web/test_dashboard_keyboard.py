@@ -21,3 +21,32 @@ def case_dashboard_slash_in_a_search() -> None:
         browser.wait_for_all("#queue-rows button", ["gpu/pool"])
         browser.press("TAB", "/")
         check_focus(browser, "#search")
+
+
+def case_dashboard_enter_keeps_the_focus() -> None:
+    def enter(selector: str) -> None:
+        browser.wait_for(selector, "")
+        browser.run("document.querySelector(arguments[0]).focus()", selector)
+        browser.press("ENTER")
+
+    with open_dashboard() as (browser, _, _, api):
+        api.one("acquire", "job", owner="a", ttl_ms=HOUR_MS, **PERMITS)
+        for rows, text in ("queue", "gpu/pool"), ("namespace", "default"), ("owner", "a"):
+            enter(f"#{rows}-rows tr:last-child button")
+            browser.wait_for(f"#{rows}-rows [aria-pressed=true]", text)
+            check_focus(browser, f"#{rows}-rows [aria-pressed=true]")
+
+        enter("#filters [value=namespace]")
+        browser.wait_for_all("#filters .name", ["a"])
+        check_focus(browser, "#filters [value=owner]")
+        browser.press("ENTER")
+        browser.wait_for_all("#filters .name", [])
+        check_focus(browser, "#states [aria-pressed=true]")
+
+        # The lease's row changes behind its dialog.
+        browser.wait_for("td.key .permit", "gpu/pool")
+        enter("td.key button")
+        api.claim("job", owner="a", destroy=True, ttl_ms=HOUR_MS)
+        browser.wait_for("td.key", "teardown")
+        browser.press("ESCAPE")
+        check_focus(browser, "td.key button")

@@ -36,12 +36,25 @@ export function setChildren(element, ...children) {
     if (!present) {
       element.append(child);
     } else if (!present.isEqualNode(child)) {
-      present.replaceWith(child);
+      update(present, child);
     }
   });
   while (element.childNodes.length > wanted.length) {
     element.lastChild.remove();
   }
+}
+
+// A button is changed and not replaced, as is what contains one, so that it keeps the focus.
+function update(present, wanted) {
+  const hasButton = present.matches?.("button, :has(button)");
+  if (!hasButton || present.nodeName !== wanted.nodeName) {
+    present.replaceWith(wanted);
+    return;
+  }
+  present.getAttributeNames().filter((each) => !wanted.hasAttribute(each))
+    .forEach((each) => present.removeAttribute(each));
+  [...wanted.attributes].forEach((each) => present.setAttribute(each.name, each.value));
+  setChildren(present, ...wanted.childNodes);
 }
 
 // A row stays in place, and with it the keyboard's focus.

@@ -42,7 +42,8 @@ function cells(lease) {
   const share = Math.min(1, lease.left_ms / lease.ttl_ms).toFixed(2);
   return [
     html("td", { class: "key" }, html("div", {},
-      permitKey && html("span", { class: "tag permit", "data-tone": "good" }, name(permitKey)),
+      permitKey ? html("span", { class: "tag permit", "data-tone": "good" }, name(permitKey))
+        : new Text(), // the button must stay the second child
       html("button", { type: "button" }, name(lease.key)),
       lease.state === "del" && html("span", { class: "tag teardown" }, "teardown"))),
     html("td", { class: "ns" }, name(lease.ns)),
@@ -59,6 +60,7 @@ function cells(lease) {
 // A lease keeps its row, and with it the keyboard's focus.
 function showRows() {
   const body = $("lease-rows");
+  const focused = document.activeElement;
   const wanted = new Set(leases.map(idOf));
   [...body.rows].filter((row) => !wanted.has(row.dataset.id)).forEach((row) => row.remove());
   const rows = new Map([...body.rows].map((row) => [row.dataset.id, row]));
@@ -69,6 +71,9 @@ function showRows() {
     }
     setChildren(row, ...cells(lease));
   });
+  if (body.contains(focused)) {
+    focused.focus({ preventScroll: true }); // a row that moves loses the focus
+  }
 }
 
 function show(note, title, ...hint) {
@@ -220,6 +225,9 @@ $("filters").addEventListener("click", (event) => {
   const button = event.target.closest("button");
   if (button) {
     changeView({ [button.value]: "" });
+    if (!button.isConnected) { // the nearest control that opens no keyboard on a phone
+      ($("filters").lastElementChild ?? $("states").querySelector("[aria-pressed=true]")).focus();
+    }
   }
 });
 $("previous").addEventListener("click", () => {
