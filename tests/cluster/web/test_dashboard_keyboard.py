@@ -1,9 +1,13 @@
 """The dashboard with a keyboard: the focus stays where it is, and moves in reading order."""
 from browser import Browser
 from dashboard_bed import HOUR_MS, open_dashboard
-from harness import check
+from harness import check, wait_until
 
 PERMITS = {"!permits": [{"key": key, "weight": 1, "limit": 2} for key in ("cpu", "gpu/pool")]}
+BOXES = """
+    return [...document.querySelectorAll(arguments[0])].filter((each) => each.offsetParent)
+        .map((each) => [each.id || each.className || each.textContent,
+                        each.getBoundingClientRect().top, each.getBoundingClientRect().bottom]);"""
 
 
 def check_focus(browser: Browser, selector: str) -> None:
@@ -50,3 +54,22 @@ def case_dashboard_enter_keeps_the_focus() -> None:
         browser.wait_for("td.key", "teardown")
         browser.press("ESCAPE")
         check_focus(browser, "td.key button")
+
+
+def case_dashboard_reading_order_on_a_phone() -> None:
+    """Tab follows the document's order, so no control may stand above the one before it."""
+    def cards() -> list[str]:
+        boxes = sorted(browser.run(BOXES, "main > *"), key=lambda box: box[1])
+        return [name.removeprefix("card ") for name, _, _ in boxes]
+
+    with open_dashboard(380) as (browser, _, _, api):
+        api.one("acquire", "job", owner="a", ttl_ms=HOUR_MS, **PERMITS)
+        for rows in "queue", "owner", "lease":
+            browser.wait_for(f"#{rows}-rows button", "")
+        boxes = browser.run(BOXES, "main :is(button, input, [tabindex='0'])")
+        for (before, top, _), (name, _, bottom) in zip(boxes, boxes[1:]):
+            check(bottom > top, f"Tab goes up from {before} to {name}")
+        leases, rest = ["queues", "counts", "leases"], ["plots", "cluster", "activity"]
+        check(cards() == ["health", *leases, *rest], cards())
+        browser.resize(1280, 800)
+        wait_until(lambda: cards() == ["health", *rest, *leases], "the order of a wide window")

@@ -44,6 +44,17 @@ function setUpTheme() {
   follow();
 }
 
+// On a phone the plots, the cluster and the activity fill several screens, so they come last. CSS
+// could move them too, but Tab and screen readers would not follow.
+function setUpOrder() {
+  const narrow = matchMedia("(max-width: 720px)");
+  const parts = document.querySelectorAll("main > :is(.plots, .cluster, .activity)");
+  const follow = () => (narrow.matches ? $("health").parentNode.append(...parts)
+    : $("health").after(...parts));
+  narrow.addEventListener("change", follow);
+  follow();
+}
+
 function showIdentity({ status }) {
   const fact = (label, value) => value && html("span", {}, `${label} `, html("b", {}, value));
   setChildren($("identity"), fact("cluster", status.cluster_id.slice(0, 8)),
@@ -101,4 +112,5 @@ async function poll() {
 }
 
 setUpTheme();
+setUpOrder();
 poll();
