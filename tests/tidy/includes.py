@@ -105,6 +105,7 @@ LIBRARIES = [
                    r"|node/config/password\.c|node/api/http/guard\.c"),
     (r"microhttpd\.h", r"node/api/http/http_internal\.h"),
     (r"(lua|lualib|lauxlib|lua-cjson|seccomp)\.h", r"node/lua/.*"),
+    (r"utf8proc\.h", r"node/api/dashboard/lease_search\.c"),
     (r"jansson\.h", r"client/cli/.*|node/api/(dashboard|json)/.*"),
 ]
 

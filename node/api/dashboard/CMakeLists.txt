@@ -15,5 +15,5 @@ tenure_library(node-dashboard SOURCES
     lease_search.c
     overview.c
     ${CMAKE_CURRENT_BINARY_DIR}/page_files.c
-    LIBS node-http node-api tenure-findings PkgConfig::JANSSON
+    LIBS node-http node-api tenure-findings PkgConfig::JANSSON PkgConfig::UTF8PROC
 )

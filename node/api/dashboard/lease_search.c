@@ -5,6 +5,7 @@
 #include "node/api/dashboard/lease_search.h"
 
 #include <stdlib.h>
+#include <utf8proc.h>
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/digits.h"
@@ -25,6 +26,9 @@
 #define STEP_MS_MAX   2000u
 #define QUERY_LEN_MAX KEY_LEN_MAX
 
+/* Case folding makes a string at most this many times as long, as it does U+0390. */
+#define FOLD_GROWTH ((size_t)3)
+
 struct lease_searches {
     struct loop *loop;
     struct dispatch *dispatch;
@@ -44,7 +48,7 @@ struct search {
     enum search_kind kind;
     struct loop_timer *timer; /* owned; starts the next step of the search */
 
-    uint8_t query[QUERY_LEN_MAX]; /* the search words, in lower case */
+    uint8_t query[FOLD_GROWTH * QUERY_LEN_MAX]; /* the search words, with their case folded */
     size_t query_len;
     enum lease_state state; /* only leases in this state match; 0: any state */
     uint8_t owner[OWNER_LEN_MAX];
@@ -95,7 +99,7 @@ static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t 
 static void move_cursor(struct search *search, struct slice last_key, uint32_t count,
                         bool has_more);
 static bool lease_matches(const struct search *search, const struct lease_view *lease);
-static size_t copy_lower(uint8_t *out, size_t size, struct slice text);
+static size_t copy_folded(uint8_t *out, size_t size, struct slice text);
 static void search_answer(struct search *search, bool has_more);
 static void search_fail(struct search *search, enum status status);
 static void search_destroy(void *ctx);
@@ -151,7 +155,7 @@ static const char *read_query(struct search *search, const struct http_request *
         if (value.len > QUERY_LEN_MAX) {
             return "the query must be at most 512 bytes";
         }
-        search->query_len = copy_lower(search->query, sizeof search->query, value);
+        search->query_len = copy_folded(search->query, sizeof search->query, value);
     }
     if (http_query(request, "state", &value) && !lease_state_of(value, &search->state)) {
         return "state must be own or del";
@@ -474,13 +478,16 @@ static bool lease_matches(const struct search *search, const struct lease_view *
     if (search->state != 0 && lease->state != search->state) {
         return false;
     }
-    uint8_t names[NAMESPACE_LEN_MAX + 1 + KEY_LEN_MAX + 1 + OWNER_LEN_MAX];
-    size_t len = copy_lower(names, NAMESPACE_LEN_MAX, lease->ns);
+    if (search->query_len == 0) {
+        return true;
+    }
+    uint8_t names[NAMESPACE_LEN_MAX + 1 + FOLD_GROWTH * (KEY_LEN_MAX + 1 + OWNER_LEN_MAX)];
+    size_t len = copy_folded(names, NAMESPACE_LEN_MAX, lease->ns);
     names[len++] = ' ';
-    len += copy_lower(names + len, KEY_LEN_MAX, lease->key);
+    len += copy_folded(names + len, FOLD_GROWTH * KEY_LEN_MAX, lease->key);
     if (!dashboard_hides_holders(lease->ns)) {
         names[len++] = ' ';
-        len += copy_lower(names + len, OWNER_LEN_MAX, lease->owner);
+        len += copy_folded(names + len, FOLD_GROWTH * OWNER_LEN_MAX, lease->owner);
     }
     for (size_t at = 0; at < search->query_len;) {
         const uint8_t *word = search->query + at;
@@ -494,14 +501,27 @@ static bool lease_matches(const struct search *search, const struct lease_view *
     return true;
 }
 
-/* Copies up to `size` bytes in ASCII lower case, and returns their number. Avoids tolower(),
- * because a program that embeds the node may have set a locale. */
-static size_t copy_lower(uint8_t *out, size_t size, struct slice text)
+/* Copies up to `size` bytes of `text` with its case folded, and returns their number. The C library
+ * would need a locale for that, which a static program may not find. ASCII needs no allocation. */
+static size_t copy_folded(uint8_t *out, size_t size, struct slice text)
 {
     size_t len = min_u64(text.len, size);
+    bool is_ascii = true;
     for (size_t i = 0; i < len; i++) {
         uint8_t byte = text.base[i];
         out[i] = byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte - 'A' + 'a') : byte;
+        is_ascii = is_ascii && byte < 0x80;
+    }
+    if (is_ascii) {
+        return len;
+    }
+    uint8_t *folded = NULL;
+    utf8proc_ssize_t folded_len =
+        utf8proc_map(text.base, (utf8proc_ssize_t)text.len, &folded, UTF8PROC_CASEFOLD);
+    if (folded_len >= 0) { /* a query need not be UTF-8 */
+        len = min_u64((size_t)folded_len, size);
+        memcpy(out, folded, len);
+        free(folded);
     }
     return len;
 }

@@ -4,6 +4,7 @@ import json
 import os
 import socket
 import time
+import urllib.parse
 
 from dashboard_bed import HOUR_MS, get, open_dashboard
 from harness import check, wait_until
@@ -154,3 +155,16 @@ def case_dashboard_search_finds_the_holders_of_a_semaphore() -> None:
         browser.wait_for_all("td.key .name", ["GPUs", "job-07"])
         browser.click("td.key button")
         browser.wait_for("#lease-why p", f"pid {os.getpid()}")
+
+
+def case_dashboard_search_ignores_case() -> None:
+    grows = "\u0390" * 255 + "Zz"  # the longest key, and three times as long when it is folded
+    with open_dashboard() as (browser, _, node, api):
+        for key, owner in (("a", "Émile"), ("b", "emile"), ("ΟΔΟΣ", "иван"), ("Straße", "Jane"),
+                           (grows, "\u0390" * 127 + "Q")):
+            api.claim(key, owner=owner, ttl_ms=HOUR_MS)
+        for words, key in (("émile", "a"), ("οδος ИВАН", "ΟΔΟΣ"), ("STRASSE jane", "Straße"),
+                           ("zZ q", grows), ("ÉMILE", "a"), (grows, grows)):
+            query = urllib.parse.urlencode({"q": words})
+            browser.open(f"http://127.0.0.1:{node.http_port}/?{query}")
+            browser.wait_for_all("td.key", [key])
