@@ -1,8 +1,8 @@
 /* A read comes first, because a claim would extend the lease and change its token.
  *
- * The processes under one `hold` take turns at a single key, by a lock on this host. A grant with
- * `held_before` is then this process's own, whose first answer was lost. Without the lock, as for
- * several keys, such a grant may be a sibling's, and is reported as HELD. */
+ * The processes under one `hold` take turns at a single key, by a lock on this host, so that a
+ * loser does not change the winner's lease. Not every sibling has that lock: a claim of several
+ * keys has none. So a grant with `held_before` may be a sibling's, and is reported as HELD. */
 #include "client/cli/hold/inherited_claim.h"
 
 #include <errno.h>
@@ -73,7 +73,7 @@ enum tenure_error inherited_claim_run(const struct cli *cli, lease_verb verb,
     for (size_t i = 0, next = 0; error == TENURE_ERROR_NONE && i < count; i++) {
         if (outcomes[i].key == NULL) {
             outcomes[i] = out_claim->reply->outcomes[next++];
-            if (outcomes[i].held_before && lock_fd < 0) {
+            if (outcomes[i].held_before) {
                 refuse(&outcomes[i], owner, TENURE_STATE_OWN);
                 out_claim->is_own = true;
             }

@@ -100,6 +100,19 @@ def case_refused_claim_under_hold_changes_nothing() -> None:
         check(len(granted) == 1 and f" token={lease['token']} " in granted[0], (lines, lease))
 
 
+def case_claim_under_hold_beside_a_sibling_without_the_lock() -> None:
+    """The `take` stands for any sibling that gets the key between the claim's read and its write,
+    such as a claim of several keys."""
+    with one_node() as queues:
+        lines = script_under(queues, """
+            t claim k --owner other --ttl 1h >/dev/null
+            t claim k --ttl 1h --wait 20s &
+            sleep 1
+            t take k --ttl 1h >/dev/null; wait
+            """)
+        check([line.split()[1] for line in lines] == ["HELD"], lines)
+
+
 def case_claims_under_hold_keep_their_owner() -> None:
     with one_node() as queues:
         for script, words, outcomes in (
