@@ -159,7 +159,7 @@ static bool sandbox_runs(const char *name)
 {
     int lock = sandbox_lock(name, LOCK_SH);
     (void)close(lock);
-    return lock < 0 && access(FORMAT("%s/%s", sandboxes, name), F_OK) == 0;
+    return lock < 0 && access(FORMAT("%s/%s/socket", sandboxes, name), F_OK) == 0;
 }
 
 /* Does nothing if it runs. Turns on two gateways may call this at once. */

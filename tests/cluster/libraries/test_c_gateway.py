@@ -42,6 +42,7 @@ def case_c_gateway_requests() -> None:
             check(said.startswith("error: send a name"), f"{request!r} is answered with {said!r}")
         check(not os.listdir(fleet.sandboxes), "a bad request has started a sandbox")
 
+        (fleet.sandboxes / "notes").touch()  # no sandbox, so the full stop must pass it by
         first.begin("impatient", 100).close()
         fleet.wait_for("impatient", "end")
         for name in ("alice", "0_-", 32 * "z"):

@@ -152,6 +152,6 @@ class Fleet:
         """Signals the gateways that run together. No sandbox may be left."""
         self.stop(*(gateway for gateway in self.gateways if gateway.process.poll() is None))
         left = [path.name for path in self.sandboxes.iterdir()
-                if self.verbs(path.name)[-1:] != ["stop"]]
+                if path.is_dir() and self.verbs(path.name)[-1:] != ["stop"]]
         check(not left, f"a full stop leaves {sorted(left)}")
         wait_until(lambda: not children(), "the sandboxes' processes end", HANG_S, 0.1)
