@@ -46,7 +46,7 @@ export function setChildren(element, ...children) {
 
 // A button is changed and not replaced, as is what contains one, so that it keeps the focus.
 function update(present, wanted) {
-  const hasButton = present.matches?.("button, :has(button)");
+  const hasButton = present.matches?.("button") || present.querySelector?.("button");
   if (!hasButton || present.nodeName !== wanted.nodeName) {
     present.replaceWith(wanted);
     return;

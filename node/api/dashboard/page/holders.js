@@ -3,19 +3,21 @@
 import { ask, route } from "./common.js";
 
 const SEMAPHORES_MAX = 10; // each takes a request
+const PAGES_MAX = 20; // of the search for them
 
 // Returns the holders as leases without a TTL, the requests that this took, and whether there are
 // more holders.
 export async function findHolders({ q, state, owner, namespace }) {
   const semaphores = [];
   let requests = 0;
-  for (let cursor = {}; cursor && semaphores.length <= SEMAPHORES_MAX; requests++) {
+  let cursor = {};
+  for (; cursor && semaphores.length <= SEMAPHORES_MAX && requests < PAGES_MAX; requests++) {
     const reply = await ask(route("api/queues", { q, namespace, ...cursor }));
     semaphores.push(...reply.queues.filter(({ used }) => Number(used) > 0));
     cursor = reply.next;
   }
   const holders = [];
-  let hasMore = semaphores.length > SEMAPHORES_MAX;
+  let hasMore = Boolean(cursor) || semaphores.length > SEMAPHORES_MAX;
   for (const { ns, key } of semaphores.slice(0, SEMAPHORES_MAX)) {
     const { shares, holding } = await ask(route("api/shares", { ns, key }));
     const held = shares.filter((share) => !share.waits);
