@@ -65,3 +65,12 @@ def test_a_seed_repeats_its_history(seed):
 def test_the_stop_of_a_successor_without_incarnations_is_reported_once(seed):
     history = search(seed, 1, "--history")
     assert history.count(" ended (") == history.count("): stopped") > 1
+
+
+def test_a_create_that_takes_its_lease_back_looks_for_room_again():
+    assert "1 of 1 runs" in search(7039, 1)
+
+
+@pytest.mark.xfail(reason="only a record keeps the slot of an unanswered create, and that can fail")
+def test_a_create_whose_answer_and_record_are_lost_keeps_its_slot():
+    assert "1 of 1 runs" in search(8126, 1)

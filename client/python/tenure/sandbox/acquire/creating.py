@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 from tenure import now_ns
 from tenure.sandbox import _log
 from tenure.sandbox.acquire.finding import register, take
@@ -50,7 +52,8 @@ async def _take_back(request: Request) -> bool:
         may_create = await quota.has_slot(request.id)
     if not request.is_wanted():
         request.slot.leave_alone()
-    return may_create
+    capacity = request.pool.config.capacity  # other acquires may have taken sandboxes meanwhile
+    return may_create and request.pool.registry.count_places(request.id) <= (capacity or math.inf)
 
 
 async def _call_backend(request: Request) -> Instance | None:
