@@ -118,12 +118,12 @@ UNIT(test_tenure_node_crash__in_the_pool)
 }
 
 /* Replaces the C library's, as a faulty module of the name service would. */
-int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
-                struct addrinfo **out_found)
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *req,
+                struct addrinfo **pai)
 {
     (void)service;
-    (void)hints;
-    (void)out_found;
+    (void)req;
+    (void)pai;
     if (strcmp(name, FAULTY_NAME) == 0 && gettid() != getpid()) {
         write_to_null();
     }

@@ -36,14 +36,14 @@ static void pause_ms(int ms)
 }
 
 /* Replaces the call in which libuv sleeps, to hold the node's thread there. */
-__attribute__((visibility("default"))) int epoll_wait(int fd, struct epoll_event *events, int count,
-                                                      int timeout_ms)
+__attribute__((visibility("default"))) int epoll_wait(int fd, struct epoll_event *events,
+                                                      int maxevents, int timeout)
 {
-    return epoll_pwait(fd, events, count, timeout_ms, NULL);
+    return epoll_pwait(fd, events, maxevents, timeout, NULL);
 }
 
 __attribute__((visibility("default"))) int
-epoll_pwait(int fd, struct epoll_event *events, int count, int timeout_ms, const sigset_t *mask)
+epoll_pwait(int fd, struct epoll_event *events, int maxevents, int timeout, const sigset_t *ss)
 {
     while (atomic_load(&is_loop_held)) {
         pause_ms(1);
@@ -51,7 +51,7 @@ epoll_pwait(int fd, struct epoll_event *events, int count, int timeout_ms, const
     int (*next)(int, struct epoll_event *, int, int, const sigset_t *) = NULL;
     void *found = dlsym(RTLD_NEXT, "epoll_pwait");
     memcpy(&next, &found, sizeof next);
-    return next(fd, events, count, timeout_ms, mask);
+    return next(fd, events, maxevents, timeout, ss);
 }
 
 static void on_log(void *ctx, enum tenure_log_level level, const char *line)
