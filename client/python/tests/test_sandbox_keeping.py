@@ -295,6 +295,16 @@ async def test_queued_acquires_share_the_failure_of_a_check(bed):
     await warm(pool)
 
 
+@async_face
+async def test_a_call_whose_timer_fires_early_has_used_up_the_backends_time(bed):
+    """uvloop's clock has whole milliseconds."""
+    pool, bed.backend.before["find"] = bed.pool(backend_timeout_ms=20), Gate()
+    for number in range(1, 51):
+        with pytest.raises(BackendError):
+            await warm(pool)
+        assert bed.backend.finds == number
+
+
 @both_faces
 async def test_one_limit_covers_a_whole_acquire_and_those_queued_behind_it(bed):
     pool, gate = bed.pool(total_timeout_ms=100, idle_timeout_ms=0), Gate()
