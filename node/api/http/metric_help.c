@@ -43,6 +43,7 @@ static const struct help_row rows[] = {
     {"disk_sync_duration_seconds", "Time of a synchronous write to the log."},
     {"disk_write_last_seconds", "Duration of the last log write."},
     {"disk_write_max_seconds", "Duration of the longest log write."},
+    {"pause_max_seconds", "The longest time for which this node could not react."},
 
     {"api_connections", "Open connections of the local API."},
     {"api_connections_accepted_total", "Connections of the local API that were accepted."},

@@ -252,6 +252,7 @@ static void add_traffic_metrics(const struct status_sources *sources, struct fie
         {"tenure_link_received_bytes_total", links.bytes_received},
         {"tenure_certificate_left_seconds", certificate_left_s},
         {"tenure_certificate_expired", has_certificate && certificate_left_s == 0 ? 1 : 0},
+        {"tenure_pause_max_ms", ns_to_ms_floor(sources->context->pause_max_ns)},
         {"tenure_log_lines_total", log.lines},
         {"tenure_log_lines_suppressed_total", log.suppressed},
         {"tenure_log_lines_dropped_total", log.dropped},
