@@ -15,9 +15,11 @@ import traceback
 
 import pytest
 
-from harness import Skip, leave_on_sigterm
+from harness import LONG_ELECTION, Skip, leave_on_sigterm
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
+CLUSTER_CASES = ROOT / "tests/cluster"
+TIMED = ("silence", "time_bound")  # the markers of cases that need the default `election`
 LABELS = ("pure", "real", "engine")
 PASSED, FAILED, SKIPPED, XFAILED = 76, 1, 77, 78  # not 0, with which a case could leave halfway
 CLEAN_UP_S = 20
@@ -172,6 +174,8 @@ def run_case(item, verdict):
     leave_on_sigterm()
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)  # if pytest itself is killed
     random.seed(f"{item.config.getoption('seed')} {item.name}")
+    if item.path.is_relative_to(CLUSTER_CASES) and not any(map(item.get_closest_marker, TIMED)):
+        LONG_ELECTION.extend(("--election", "2s"))
     names = inspect.signature(item.obj).parameters
     try:
         figure = item.obj(**{name: item.funcargs[name] for name in names if name in item.funcargs})

@@ -5,6 +5,8 @@ import re
 import select
 import subprocess
 
+import pytest
+
 from harness import READY_DEADLINE_S, Cluster, check
 from terminal import IGNORABLE, at_terminal, expect
 
@@ -47,6 +49,7 @@ def expect_notice(command, words):
             os.close(theirs)
 
 
+@pytest.mark.silence
 def case_cli_waiting():
     """Whatever waits says so at a terminal, and not into a pipe."""
     with Cluster(1) as cluster:

@@ -9,6 +9,8 @@ import subprocess
 import sys
 import types
 
+import pytest
+
 from access_bed import Token, basic, grant, http_get, logged, metric, open_cluster
 from browser import open_browser
 from dashboard_bed import HOUR_MS, MARKUP, SECRET, cluster_with_http
@@ -26,6 +28,7 @@ import tenure.aio  # noqa: E402 the path comes first
 LISTS = {"callers", "contenders", "ended", "notes"}
 
 
+@pytest.mark.silence
 def case_describe_stuck():
     """Waiters of every kind are counted and named at another node, and a pipe stays as it was."""
     with cluster_with_http(3) as cluster, contextlib.ExitStack() as stack:

@@ -52,6 +52,7 @@ def seconds_to_stop(node: Node) -> float:
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 def case_embedded_joint_stop():
     """Programs that announce nothing themselves leave no sandbox, even if some have no client."""
@@ -69,6 +70,7 @@ def case_embedded_announced_stop():
         assert torn_down(nodes[2]) == 1
 
 
+@pytest.mark.silence
 @pytest.mark.slow
 def case_embedded_stop_beside_run():
     """Embedded voters stay for `tenure run`, and its voters stay for an embedded node."""

@@ -68,6 +68,7 @@ def read_until(terminal, words):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 def case_cli_confirmed():
     """A command that has to wait after its question was answered says so."""
     with Cluster(1) as cluster:

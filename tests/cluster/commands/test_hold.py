@@ -33,6 +33,7 @@ signal.pause()
 """
 
 
+@pytest.mark.silence
 def case_hold():
     """Exit codes, environment, signals, the end of its output; and the key is free afterwards."""
     with Cluster(1) as cluster:
@@ -313,6 +314,7 @@ def check_without_heartbeat(api):
     check(told["outcome"] == "LOST", f"the reaper's heartbeat: {told}")
 
 
+@pytest.mark.silence
 def case_hold_terminal():
     """At a terminal the command is in the foreground: it reads, ^C is its, ^Z stops the job."""
     with Cluster(1) as cluster:

@@ -167,6 +167,7 @@ def case_hold_first_answer_lost_and_no_node() -> None:
         check((command.returncode, said[0]) == (124, ""), f"exit {command.returncode}: {said}")
 
 
+@pytest.mark.silence
 def case_hold_first_claim_fails_over() -> None:
     """The leader dies with the claim in its log, and another node of the URL answers."""
     with Cluster(3, with_api=True) as cluster, contextlib.ExitStack() as stack:

@@ -29,6 +29,7 @@ def send_line(held):
     held.process.stdin.flush()
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=20)
 def case_hold_turns(rounds):
     """Holds that share an owner and start together take turns."""
@@ -123,6 +124,7 @@ def case_teardown_turns():
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 def case_hold_revoked():
     """The command ends when the cluster shows the loss, also if `tenure` is stopped or killed."""
@@ -234,6 +236,7 @@ def case_renew_default():
         expect("with --ttl", {"long": 9000})
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("releases, code", [(False, 125), (True, 0)])
 def case_hold_taken_unnoticed(releases, code):
     """The command ends before a watch reports a take. That is a loss, unless it had released."""

@@ -65,6 +65,7 @@ def case_hold_lost_turn():
         check(waiter.line().startswith("in "), "it did not ask again")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("has_lease", [True, False])
 def case_elect_after_outage(has_lease):
     """A leader whose lease has outlasted an outage leads again, unless it is a namesake's now."""
@@ -110,6 +111,7 @@ def case_short_waits_over_restart(fault):
         leave(first)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("verb, options", [("hold", ()), ("hold", ("--fair",)), ("teardown", ())],
                          ids=["plain", "fair", "teardown"])
 def case_hold_old_grant(verb, options):
@@ -130,6 +132,7 @@ def case_hold_old_grant(verb, options):
         leave(held)
 
 
+@pytest.mark.silence
 @pytest.mark.own_core
 @pytest.mark.parametrize("verb", ["hold", "elect", "teardown"])
 def case_hold_late_renewal(verb):

@@ -98,6 +98,7 @@ def play_faults(cluster, number, node_fault):
     return sum(bool(holder.command) for holder in holders)
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=30)
 def case_hold_watchdog(rounds):
     """`tenure` is stopped or killed, its node is paused or killed, or both. When the lease has
@@ -134,6 +135,7 @@ def play_namesakes(cluster, key, kinds):
     return len(jobs)
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(10, long=300)
 @pytest.mark.parametrize("kinds", ["plain", "fair", "plain+fair", "teardown"])
 def case_hold_namesakes(kinds, rounds):

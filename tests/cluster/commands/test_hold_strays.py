@@ -79,6 +79,7 @@ def case_strays_end_after_exit_for_a_signal(code: int) -> None:
         check_next_holder_is_alone(cluster, pid)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("fault", ["killed", "stopped", "asked_then_killed", "watchdog", "crash"])
 def case_strays_end_after_fault(fault: str) -> None:
     with Cluster(1) as cluster, hold(cluster, SCRIPTS["timeout"]) as held, \
@@ -100,6 +101,7 @@ def case_strays_end_after_take(verb: str) -> None:
         wait_until(lambda: not name_of(pid), "the job ends", 10.0)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("cause", ["signal", "outage"])
 def case_stray_may_clean_up(cause: str) -> None:
     """It gets one SIGTERM and some time, also if the script hides the signal from its exit code."""

@@ -74,6 +74,7 @@ def case_background_job_of_run():
         os.kill(int(done.stdout), signal.SIGKILL)
 
 
+@pytest.mark.silence
 def case_dev_kills_a_stuck_node(tmp_path):
     with Cluster(1, ready=False) as cluster:
         command = [cluster.program("tenure"), "cluster", "dev", "--dir", tmp_path / "dev"]
@@ -122,6 +123,7 @@ def case_doctor_tells_namesakes_apart():
         wait_until(lambda: advice in str(findings(cluster, leader)), "doctor gives the address")
 
 
+@pytest.mark.silence
 def case_removed_leader_says_so():
     """A call is under way when the node learns of its removal."""
     with Cluster(4) as cluster:

@@ -539,6 +539,7 @@ def run_on_slow_disk(node, command):
         "TRAP_SWITCH": f"{node.folder}/slow", "TRAP_COUNT": f"{node.folder}/syncs"})
 
 
+@pytest.mark.silence
 @pytest.mark.slow
 def case_run_joint_stop_slow_disks():
     """Voters wait for an announcement that takes longer to commit than their commands to end."""

@@ -122,6 +122,7 @@ def play_fault(cluster, sample, fault, ends):
     expect_all(node, tokens, fault)
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=2)
 @pytest.mark.timeout(300)
 def case_faulty_disk(rounds):

@@ -191,6 +191,7 @@ def play_rollback_of_one(cluster, grants):
     expect_all(victim, tokens | grant(leader, "later", 3))
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=10)
 def case_rollback_of_one(rounds):
     """The leader notices a voter's older copy and refills it, by entries or by a snapshot."""
@@ -202,6 +203,7 @@ def case_rollback_of_one(rounds):
     return "refilled"
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 @pytest.mark.parametrize("starts_alone", [0, 1, 5])
 def case_rollback_of_founder(rounds, starts_alone):
@@ -303,6 +305,7 @@ def play_rollback_of_two(cluster, restarts, later_grants, again=False):
     expect_all(sound, tokens)
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 def case_rollback_of_two(rounds):
     """The sound third stops with its entries, and the recovery that it names brings them back."""
@@ -313,6 +316,7 @@ def case_rollback_of_two(rounds):
     return "the committed entries stay"
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 def case_rollback_same_term(rounds):
     """The same where terms and indexes of the two histories are alike."""
@@ -323,6 +327,7 @@ def case_rollback_same_term(rounds):
     return "the committed entries stay"
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 def case_rollback_by_snapshot(rounds):
     """The same where the leader has compacted its log, and would send a snapshot; and again

@@ -99,6 +99,7 @@ def case_paused_leader(rounds):
     return f"longest time without a grant at any node {gap_s:.2f} s"
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("transfer_s", [None, 1, 2.5])
 def case_paused_under_hold(transfer_s):
     """A lock at a follower's socket outlasts that follower's pause, and an election during it."""
@@ -124,6 +125,7 @@ def case_paused_under_hold(transfer_s):
         await_recovery(cluster)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("count", [1, 3])
 def case_paused_embedded(count):
     """An embedded node serves again by itself, and meanwhile through others if it has any."""
@@ -143,6 +145,7 @@ def case_paused_embedded(count):
             check(node.stop() == 0, node.tail())
 
 
+@pytest.mark.silence
 def case_paused_and_stopped():
     """A node that is told to stop hangs up at once, and ends when the kernel lets it."""
     with on_volumes(1) as (cluster, volumes):
@@ -161,6 +164,7 @@ def resident_mb(node):
         return int(pages.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(10, long=300)
 @pytest.mark.timeout(600)
 def case_paused_under_load(rounds):

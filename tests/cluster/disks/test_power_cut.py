@@ -332,6 +332,7 @@ def case_truncation(rounds):
     return f"started after {checked} power cuts"
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=20)
 def case_witness(rounds):
     """K8: the only other node that has a grant loses its power, and still has it afterwards."""

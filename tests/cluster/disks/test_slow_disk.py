@@ -13,6 +13,7 @@ from volumes import BYTES_PER_NODE, LoopDisk, paused
 LEASE = {"owner": "a", "ttl_ms": 600_000}
 
 
+@pytest.mark.silence
 @pytest.mark.own_core
 def case_slow_follower_reads() -> str:
     """A follower with syncs of 600 ms falls behind under load. Its reads see each write."""
@@ -56,6 +57,7 @@ def check_serves_during_pause(node: Node, device: LoopDisk, volume: LoopDisk) ->
         check(syncer.wait(30) == 0, "the other program's sync failed")
 
 
+@pytest.mark.silence
 def case_paused_block_device() -> None:
     """A follower's device pauses while another program syncs a file, so ext4's journal waits.
     The device is a loop device, and pauses when the file system with its image is frozen."""
@@ -73,6 +75,7 @@ def case_paused_block_device() -> None:
             node.end()
 
 
+@pytest.mark.silence
 def case_slow_log_file() -> str:
     """Each write to the log file takes 15 ms, and 200 leases expire. A loop that waited for each
     line would write them one by one."""
@@ -95,6 +98,7 @@ def case_slow_log_file() -> str:
     return f"the lines took {count} writes"
 
 
+@pytest.mark.silence
 def case_dev_on_slow_disks():
     """`cluster dev` forms a cluster although each write of the first node's log takes 1.2 s."""
     with Cluster(1, ready=False) as cluster:

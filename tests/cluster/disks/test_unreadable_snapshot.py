@@ -115,6 +115,7 @@ def depose_with_an_entry(cluster, leader, others):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 @pytest.mark.parametrize("fails", [True, False], ids=["eio", "control"])
 def case_snapshot_unreadable_in_truncation(fails):

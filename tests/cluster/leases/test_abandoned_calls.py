@@ -70,6 +70,7 @@ def result_of(api, wanted):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.parametrize("connection", ["open", "new", "flooded", "in_a_storm"])
 @pytest.mark.slow
 def case_abandoned_at_the_socket(connection):
@@ -100,6 +101,7 @@ def case_abandoned_at_the_socket(connection):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 def case_release_and_exit():
     """A release is served although its program has gone, also beside its owner's other calls. A
@@ -123,6 +125,7 @@ def case_release_and_exit():
                 wait_until(lambda: api.owner_of(key) is None, "the lease is released", 5)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("beside", ["one_call", "a_flood", "a_storm"])
 @pytest.mark.parametrize("connection", ["open", "new"])
 def case_many_releases_and_exit(connection, beside):
@@ -144,6 +147,7 @@ def case_many_releases_and_exit(connection, beside):
             wait_until(lambda: api.result("count")["count"] == 0, "all leases are released", 5)
 
 
+@pytest.mark.silence
 def case_abandoned_by_a_killed_remote_client():
     """A killed client closes no channel. Its successor has the same owner, and asks elsewhere."""
     with Cluster(3, with_api=True) as cluster:
@@ -171,6 +175,7 @@ def held_up(way, cluster, node):
             yield
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("way", [pytest.param("follower", marks=pytest.mark.quick), "leader",
                                  "peer_link", "same_node"])
 @pytest.mark.slow
@@ -217,6 +222,7 @@ def case_abandoned_redis_commands(way):
         check(not harmed, f"a command that was given up undid the next: {harmed}")
 
 
+@pytest.mark.silence
 def case_redis_commands_and_exit():
     """Commands that have waited long behind a hang-up are served if nobody has written their locks,
     and a read at that node waits for the first. An old SET NX leaves no lock after its repeat."""
@@ -246,6 +252,7 @@ def send_and_finish(node, *commands):
     return wire
 
 
+@pytest.mark.silence
 def case_redis_pipeline_beside_other_locks():
     """Commands behind a hang-up are all served while other clients lock other keys."""
     keys = [f"key-{number}" for number in range(600)]
@@ -264,6 +271,7 @@ def case_redis_pipeline_beside_other_locks():
         check(not refused, f"{len(refused)} of {len(replies)} were refused: {refused[:2]}")
 
 
+@pytest.mark.silence
 def case_redis_release_that_only_seems_late():
     """Neither a new leader nor a rival's failed write keeps a release from being served."""
     with redis_cluster(3) as cluster:
@@ -283,6 +291,7 @@ def case_redis_release_that_only_seems_late():
             check(exiting.reply() == 1, "the release is served by the next leader")
 
 
+@pytest.mark.silence
 def case_abandoned_redis_pipeline():
     """A pipeline behind a hang-up ends no lock that was extended since, even one that it has set
     itself. Nor does it hold up reads until its end."""
@@ -302,6 +311,7 @@ def case_abandoned_redis_pipeline():
         check(wire.reply() == b"v", "the read has waited for the whole pipeline")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("way", ["same_node", "other_node"])
 def case_abandoned_over_http(way):
     """A client without `index` hangs up on a release at once, and claims again. Another only hangs
@@ -330,6 +340,7 @@ def case_abandoned_over_http(way):
             check(not leases[1] or not is_prompt, f"the other release was not served: {ends}")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("size", [1, 3])
 def case_read_after_a_hang_up_over_http(size):
     """A read at the same node shows a release that was given up, or else that never happens."""
@@ -353,6 +364,7 @@ def case_read_after_a_hang_up_over_http(size):
             check(bool(seen) == bool(api.post("owner", key=key).json["leases"][0]), "it came late")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("verb", ["claim", "owner"])
 @pytest.mark.parametrize("address", ["same", "new"])
 def case_abandoned_by_a_sidecar(address, verb):
@@ -377,6 +389,7 @@ def case_abandoned_by_a_sidecar(address, verb):
             check(believes and is_long(api.owner_of("k")), "the late release has ended the lease")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("settle", ["held_up", "in_time"])
 def case_settle_of_a_replaced_sidecar(settle):
     """A claim is granted, but given up. Its sidecar sends a settle to take the grant back, and
@@ -410,6 +423,7 @@ def case_settle_of_a_replaced_sidecar(settle):
             check(is_long(api.owner_of("k")) == believes, "the late settle has ended the lease")
 
 
+@pytest.mark.silence
 def case_sidecar_that_missed_a_newcomer():
     """A silent sidecar does not keep a new one from serving, and is served when it is back."""
     with Cluster(3) as cluster:

@@ -1,4 +1,6 @@
 """A node whose stored results are at their limit when it loses writes with the leader."""
+import pytest
+
 from cuts import LEASE, lose_writes
 from harness import Cluster, check, wait_until
 
@@ -14,11 +16,13 @@ def check_writes_again(answered: int, lost: int) -> None:
         cluster.digests()
 
 
+@pytest.mark.silence
 def case_full_origin_and_full_window() -> None:
     """The lost writes hold every number that the node has for new work."""
     check_writes_again(1024, 1024)
 
 
+@pytest.mark.silence
 def case_full_origin_and_one_owner() -> None:
     """Numbers are free, but the only owner that writes is held back by its lost writes."""
     check_writes_again(1000, 30)

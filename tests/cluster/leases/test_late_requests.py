@@ -15,6 +15,7 @@ from redis_port import encode, is_error
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 def case_late_http_requests() -> None:
     """A frozen node wakes with requests that their owner has repeated elsewhere and built on."""
@@ -91,6 +92,7 @@ def check_revoked(cluster: Cluster, node: Node, gap: str) -> None:
             check(api.owner_of("revoked", ns=namespace) is None, f"granted in {namespace}")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(240)
 def case_revoked_meanwhile() -> None:
     """The first round's writes wait for the node's origin, so it need not have noticed the cut."""

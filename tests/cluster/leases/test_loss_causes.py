@@ -95,6 +95,7 @@ def case_cause_taken():
         expect(holders, "taken by thief")
 
 
+@pytest.mark.silence
 def case_cause_purged():
     """The next holder is no taker. It also keeps the keepers from re-establishing their leases."""
     with Cluster(1) as cluster, holding(cluster, ALL, LONG_MS) as holders, \
@@ -132,6 +133,7 @@ def stopped(holders):
         process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.silence
 def case_cause_paused():
     with Cluster(1) as cluster, holding(cluster, ALL, SHORT_MS) as holders, \
             cluster.nodes[0].api() as api:

@@ -55,6 +55,7 @@ def case_hidden_teardown():
         cluster.digests()
 
 
+@pytest.mark.silence
 def case_teardown_under_way():
     """All calls reach the leader while it cannot commit, so its table shows none of them when it
     proposes the renewal. The control lacks the calls of Bob and Alice's newer lease."""
@@ -80,6 +81,7 @@ def case_teardown_under_way():
             check((outcome == "REESTABLISHED") == (name == "control"), f"{name}: {outcome}")
 
 
+@pytest.mark.silence
 def case_harmless_writes_under_way():
     """Calls of Alice that are still under way, and can hide nothing, change no answer."""
     with Cluster(1) as cluster, cluster.leader().api() as api:
@@ -150,6 +152,7 @@ def case_taken_again_after_restore(torn_down, outcomes):
             expect(reestablish(node, {"idle": tokens["idle"]}), "REESTABLISHED")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("is_torn_down", [True, False])
 def case_keeper_and_hidden_teardown(is_torn_down):
     """Python's keeper reports LOST, although it was paused while Bob had the key. In the control

@@ -9,6 +9,7 @@ from harness import Cluster, check, check_time, wait_until
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=10)
 @pytest.mark.timeout(180)
 @pytest.mark.slow

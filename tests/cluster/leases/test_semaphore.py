@@ -147,6 +147,7 @@ def check_nothing_leaked(cluster):
     check(codes == [0] * LIMIT + [1], f"{LIMIT + 1} more callers exit with {codes}")
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(6, long=300)
 @pytest.mark.timeout(180)
 def case_semaphore(rounds):

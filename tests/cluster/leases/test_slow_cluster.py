@@ -75,6 +75,7 @@ def case_sick_node(name):
     return f"longest time without a grant {gap_s:.2f} s"
 
 
+@pytest.mark.silence
 @pytest.mark.own_core
 @pytest.mark.parametrize("pause_ms", [500, 750, 1500])
 def case_throttled_quorum(pause_ms):
@@ -86,6 +87,7 @@ def case_throttled_quorum(pause_ms):
         expect_warning(cluster, cluster.up()[0], "starved", "repeatedly stood still")
 
 
+@pytest.mark.silence
 def case_throttled_forwards():
     """The same with pauses of 4 s, which is longer than a forwarded renewal may still wait. The
     nodes run for 50 ms, or for five commits if a busy machine needs longer for those."""
@@ -105,6 +107,7 @@ def case_throttled_forwards():
                 time.sleep(max(0, end_s - time.monotonic()))
 
 
+@pytest.mark.silence
 @pytest.mark.own_core
 def case_throttled_in_turns():
     """The two voters never run at the same time."""
@@ -123,6 +126,7 @@ def case_throttled_in_turns():
                 node.resume()
 
 
+@pytest.mark.silence
 @pytest.mark.engine  # It makes cgroups, and its clients need a processor to themselves.
 @pytest.mark.timeout(300)
 def case_crowd_after_pause():
@@ -144,6 +148,7 @@ def case_crowd_after_pause():
         time.sleep(TROUBLE_S)
 
 
+@pytest.mark.silence
 def case_long_election_option():
     """With an `election` of 3 s, a leader that pauses for 0.7 s stays the leader."""
     with Cluster(options=["--election", "3s"], with_api=True) as cluster, holders_at(cluster.nodes):
@@ -160,6 +165,7 @@ def case_first_vote_creates_no_file():
             check(len(files) == 2, f"node {node.number} has only {files}")
 
 
+@pytest.mark.silence
 def case_all_syncs_slow():
     """Every sync suddenly takes 2.5 s. One such disk would count as paused, but all three serve."""
     with Cluster() as cluster:
@@ -172,6 +178,7 @@ def case_all_syncs_slow():
                 pathlib.Path(node.folder, "slow").unlink()
 
 
+@pytest.mark.silence
 def case_slow_syncs_failover():
     """The leader dies, and its successor needs the vote of a node with a slow disk."""
     with Cluster(with_api=True) as cluster:
@@ -183,6 +190,7 @@ def case_slow_syncs_failover():
             time.sleep(TROUBLE_S)
 
 
+@pytest.mark.silence
 def case_slow_syncs_handover():
     """The leader and one follower have slow disks, so a handover needs a slow vote."""
     with Cluster(with_api=True) as cluster:

@@ -351,6 +351,7 @@ class Holders:
         return 0
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 @pytest.mark.timeout(300)
 def case_outage(rounds):

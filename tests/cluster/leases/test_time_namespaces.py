@@ -4,6 +4,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import Cluster, Skip, check, wait_until
 
 # A client that knows nothing of time namespaces. It stays until it is answered, and prints how.
@@ -69,6 +71,7 @@ def check_calls(cluster, offsets, plain_offsets):
     check(lease and lease["owner"] == "holder", f"a take was done after its deadline: {lease}")
 
 
+@pytest.mark.silence
 def case_time_namespaces():
     """Boot clocks 100 s behind and ahead, and 30 s ahead, where a deadline still looks valid."""
     behind = -int(min(100, time.clock_gettime(time.CLOCK_BOOTTIME)))

@@ -124,6 +124,7 @@ def case_why_of_a_shared_owner():
                 check(columns(noted(answer, "renewed"), "pid") == renewers, answer)
 
 
+@pytest.mark.silence
 def case_why_is_paced():
     """While a member has not answered, it gets one question in 10 ms. Each waits 500 ms for it."""
     with Cluster(3) as cluster, cluster.leader().api() as api:

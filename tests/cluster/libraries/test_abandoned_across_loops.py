@@ -16,6 +16,7 @@ import tenure.aio  # noqa: E402 the path comes first
 LONG_MS = 600_000
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("asking", ["other_loop", "same_loop"])
 def case_abandoned_in_a_stopped_loop(asking):
     """A claim is cancelled, and its loop stops before the grant arrives. The program reads the key,
@@ -47,6 +48,7 @@ def case_abandoned_in_a_stopped_loop(asking):
             check(bool(told) == bool(witness.owner_of("k")), f"the program was told {told}")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("asking", ["other_loop", "same_loop"])
 def case_abandoned_in_a_running_loop(asking):
     """A claim times out at a node that stalls for 2 s, and the program reads that key. The claims

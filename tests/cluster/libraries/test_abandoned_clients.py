@@ -324,6 +324,7 @@ def case_abandoned_command() -> None:
             relay.check_intact()
 
 
+@pytest.mark.silence
 def case_abandoned_at_paused_node_c_keeper() -> None:
     """The claim has a new connection, which the node reads after that of the keeper's renewal."""
     with (Cluster() as cluster,
@@ -343,6 +344,7 @@ async def started(call: Awaitable[Any]) -> "asyncio.Future[Any]":
     return task
 
 
+@pytest.mark.silence
 def case_abandoned_at_paused_node_python_keeper() -> None:
     """The keeper believes its first renewal, so the second must not find the claim's token."""
     async def play(node: Node) -> None:
@@ -363,6 +365,7 @@ def case_abandoned_at_paused_node_python_keeper() -> None:
     check(answers and answers == sorted(answers), f"the claim followed a renewal: {answers}")
 
 
+@pytest.mark.silence
 def case_abandoned_at_paused_node_lock() -> None:
     """The node pauses between a lock's refusal and its wait. The second lock inherits the owner,
     and shares a connection that the node reads before that of the cancelled wait."""

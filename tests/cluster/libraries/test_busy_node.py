@@ -183,6 +183,7 @@ def take_burst(api: Api, burst: bytes) -> None:
         api.message()
 
 
+@pytest.mark.silence
 def case_flood_of_takes() -> None:
     """20,000 takes are under way at one node. Locks, a large batch and renew_all go on."""
     def renew(api: Api, method: str, **parameters: object) -> None:
@@ -210,6 +211,7 @@ def case_flood_of_takes() -> None:
         check(batch.result("count")["count"] == len(keys) + 13, "a lease has expired")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(400)
 def case_long_scans() -> None:
     """At each node one caller lists and one counts, and both walk 900,000 keys."""

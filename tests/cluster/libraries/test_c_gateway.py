@@ -110,6 +110,7 @@ def case_c_gateway_adoption() -> None:
         fleet.stop_all()
 
 
+@pytest.mark.silence
 def case_c_gateway_late_stop() -> None:
     """A reaper freezes beyond its marker's TTL, and its stop arrives during a newer turn."""
     with workplace() as directory, socket.socket(socket.AF_UNIX) as relay:

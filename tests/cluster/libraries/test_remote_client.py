@@ -65,6 +65,7 @@ def case_remote_failover(rounds):
     return ", ".join(f"{kind} {took:.2f} s" for kind, took in slowest.items())
 
 
+@pytest.mark.silence
 def case_remote_short_deadlines():
     """Calls that end before a probe could tell still leave a frozen or leaderless node."""
     with Cluster(3, with_api=True, with_proxies=True) as cluster, \
@@ -76,6 +77,7 @@ def case_remote_short_deadlines():
     return "left a frozen node and one without a leader"
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 def case_remote_commands():
     """`hold` keeps its lease, `acquire` its place and `watch` its stream while their node is
@@ -113,6 +115,7 @@ def case_remote_commands():
     return f"the watch saw {', '.join(change['change'] for change in seen)}"
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("recovers", [True, False])
 def case_remote_watch_without_leader(recovers):
     """A watch that has heard of no leader once leaves its node only if that still has none."""
@@ -161,6 +164,7 @@ def tickets(node):
     return [waiter["ticket"] for waiter in waiters]
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 def case_remote_queue():
     """A waiter keeps its ticket whatever happens to its node, and leaves none when cancelled."""

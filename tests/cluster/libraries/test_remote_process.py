@@ -108,6 +108,7 @@ class CountingBalancer(Proxy):
         super()._accept()
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("kind", ["cut", "freeze"])
 def case_remote_leastconn(kind):
     """The client keeps connections to the bad node open until the balancer picks another."""

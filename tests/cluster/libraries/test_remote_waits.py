@@ -43,6 +43,7 @@ def run_with_late_grant(command, late_s):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--fair"]], ids=["plain", "fair"])
 def case_hold_claims_again_after_a_wait(options):
@@ -52,6 +53,7 @@ def case_hold_claims_again_after_a_wait(options):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 @pytest.mark.parametrize("fair", ["", "fair"], ids=["plain", "fair"])
 def case_lock_claims_again_after_a_wait(fair):

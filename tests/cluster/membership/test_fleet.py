@@ -65,6 +65,7 @@ def case_voter_stops_with_its_successor():
                 cluster.restart(node)
 
 
+@pytest.mark.silence
 def case_hung_standby_gets_no_vote():
     """No lease keeps the log moving, so the standby does not fall behind by itself."""
     with Cluster(2, options=OPTIONS, ready=False) as cluster:

@@ -170,6 +170,7 @@ def await_following(sidecar):
     wait_until(lambda: sidecar.status()["generation"] == 2 and sidecar.is_ready(), "it follows")
 
 
+@pytest.mark.silence
 def case_late_release_at_a_sidecar():
     """Without `index`, a frozen sidecar orders the release by an index of the lost log."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
@@ -194,6 +195,7 @@ def case_late_release_at_a_sidecar():
         check(not is_held(survivor), "the control has ended nothing")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("above", [1, 2 ** 40], ids=["next", "control"])
 def case_origin_of_a_lost_log(above):
     """A sidecar keeps an origin that the survivor has missed. Bob asks there for Alice's key.
@@ -230,6 +232,7 @@ def case_origin_of_a_lost_log(above):
         check(bob["outcome"] == "HELD", f"Bob: {bob}, after Alice: {alice}")
 
 
+@pytest.mark.silence
 def case_late_redis_release_at_a_sidecar():
     """The survivor has missed an election, so the sidecar has a count of a term that it lacks."""
     with redis_cluster(3) as cluster:
@@ -282,6 +285,7 @@ def clock_ms_of(node):
                                             ttl_ms=TTL_MS))["clock_ms"]
 
 
+@pytest.mark.silence
 @pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl")
 def case_late_release_on_a_lost_channel():
     """The channel is opened and closed in the lost log, and a frozen sidecar has its release."""

@@ -103,6 +103,7 @@ def case_servers_stopped(tls):
         cluster.restart(first)
 
 
+@pytest.mark.silence
 def case_leader_unknown():
     """The leader joined after the node had stopped; a member that it knows follows that leader."""
     with outdated() as (cluster, old, leader, _):
@@ -115,6 +116,7 @@ def case_leader_unknown():
         expect_accepted(cluster, old, "--force")
 
 
+@pytest.mark.silence
 def case_leader_comes():
     """A member that has no leader at first is asked again."""
     with outdated() as (cluster, old, leader, other):
@@ -129,6 +131,7 @@ def case_leader_comes():
         check(process.returncode == REFUSED and "has a leader" in said, said)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("tls", [True, False])
 def case_leaderless_and_hung(tls):
     """Neither a member without a leader nor one that hangs prevents a recovery."""
@@ -141,6 +144,7 @@ def case_leaderless_and_hung(tls):
         check(code == 0 and "did not answer in time: 1." in said, f"exit {code}: {said}")
 
 
+@pytest.mark.silence
 def case_rotation_missed():
     """A member that no longer accepts the node's certificate may well have a leader."""
     with outdated() as (cluster, old, leader, _):
@@ -151,6 +155,7 @@ def case_rotation_missed():
         expect_refused(cluster, old, "does not tell this node")
 
 
+@pytest.mark.silence
 def case_copy_of_running_node():
     """The question of a copy takes no link from its original, and raises no alarm of a twin."""
     with outdated() as (cluster, old, leader, other):
@@ -166,6 +171,7 @@ def case_copy_of_running_node():
         check(other.is_ready() and "twin" not in since and "link_down" not in since, since)
 
 
+@pytest.mark.silence
 def case_other_generations():
     """A later generation forbids a recovery. The question tells no generation of another."""
     with outdated() as (cluster, old, leader, other):
@@ -179,6 +185,7 @@ def case_other_generations():
         check("older_generation_met" not in log_of(other), other.tail())
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("tls", [True, False])
 def case_address_reused(tls):
     """The leader of another cluster, at a member's address, does not count."""

@@ -92,6 +92,7 @@ def case_drill_during_an_outage():
         expect_held(alone, "box", token)
 
 
+@pytest.mark.silence
 def case_nodes_that_joined_a_drill_stop():
     """The cluster stands still, so a new ephemeral node finds only the drill."""
     with with_removed_voter(invites=True) as (cluster, old):
@@ -156,6 +157,7 @@ def case_mistaken_recovery_is_undone():
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 def case_removed_sidecar_writes_nothing():
     """Its calls wait for the leader from its start on, so they arrive before it is told."""

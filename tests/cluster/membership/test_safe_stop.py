@@ -22,6 +22,7 @@ def without_third_voter():
         yield cluster
 
 
+@pytest.mark.silence
 def case_wait_for_redundancy():
     """The wait ends when the third voter is back, also at that voter's own socket."""
     with without_third_voter() as cluster:

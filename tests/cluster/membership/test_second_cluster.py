@@ -1,4 +1,6 @@
 """What nodes do and say when a recovery or a restore could leave two clusters."""
+import pytest
+
 from ephemeral_nodes import Sidecar, invite
 from forming import OPTIONS, empty, expect_waiting, voters, wait_formed
 from harness import Cluster, check, wait_until
@@ -55,6 +57,7 @@ def case_fenced_reports():
         wait_until(lambda: status_of(sidecar, "write"), "the sidecar expects writes to work again")
 
 
+@pytest.mark.silence
 def case_sidecar_left_alone():
     """A sidecar names no leader that it no longer hears, and a rebuilt cluster is one problem."""
     with Cluster(1, options=OPTIONS) as cluster:

@@ -50,6 +50,7 @@ def case_sidecar_links():
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 @pytest.mark.timeout(180)
 @pytest.mark.slow

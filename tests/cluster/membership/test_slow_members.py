@@ -2,6 +2,8 @@
 import pathlib
 import time
 
+import pytest
+
 from harness import Cluster, check, wait_until
 from hosts import Network
 
@@ -32,6 +34,7 @@ def case_distant_restart() -> None:
             time.sleep(0.05)
 
 
+@pytest.mark.silence
 def case_gossip_follows_election() -> None:
     """With an `election` of 5 s, a follower that pauses for 4 s is not reported as down."""
     with Cluster(options=["--election", "5s"]) as cluster:
@@ -44,6 +47,7 @@ def case_gossip_follows_election() -> None:
         check("event=member_down" not in leader.tail(1000), "gossip declared it dead")
 
 
+@pytest.mark.silence
 def case_slow_syncs_stop() -> None:
     """With syncs of 1 s and one voter down, a leader that is stopped stays until it has voted."""
     with Cluster() as cluster:

@@ -55,6 +55,7 @@ def expect_advice(node, *words):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 def case_restarted_drill_grants_nothing():
     with with_removed_voter() as (cluster, old):
@@ -108,6 +109,7 @@ def case_listed_drill_grants_nothing_while_it_stops():
         old.process = None
 
 
+@pytest.mark.silence
 def case_voter_that_missed_the_survivors_join_stays_stopped():
     """It takes a real recovery for a drill. With a second old disk it would be a majority."""
     with Cluster(4, ready=False) as cluster:

@@ -87,6 +87,7 @@ def no_replays(nodes):
     return count() == before
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(2, long=20)
 def case_twin(rounds):
     """Twins of the leader and of a follower stop, whether they find the original or a peer finds
@@ -109,6 +110,7 @@ def case_twin(rounds):
     return "two twins stopped"
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=10)
 def case_twin_of_spare(rounds):
     """A node without a log has an id as well."""
@@ -126,6 +128,7 @@ def case_twin_of_spare(rounds):
             expect_finding(cluster, [first, spare], spare.status()["node_id"])
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 def case_twin_supervised(rounds):
     """The twin of a sole voter never serves, however often it is started and while the original
@@ -151,6 +154,7 @@ def case_twin_supervised(rounds):
             check(not os.path.exists(os.path.join(twin.data, "twin")), "the mark is removed")
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(2, long=20)
 def case_twin_of_paused(rounds):
     """While the original is paused its copy passes for a move; it stops when the original is back,
@@ -175,6 +179,7 @@ def case_twin_of_paused(rounds):
             wait_until(lambda: no_replays(members), "the original's gossip is heard", 10.0)
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=20)
 def case_no_twin(rounds):
     """A node is killed behind a cut, so that its peers' links stay half open, and is started at

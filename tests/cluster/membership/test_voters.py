@@ -30,6 +30,7 @@ def voter_names(node):
     return None
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(240)
 def case_voter_ready():
     """Each volume is replaced as soon as the pod before it is a ready voter, on slow disks."""

@@ -7,6 +7,8 @@ import socket
 import threading
 import time
 
+import pytest
+
 import msgpack
 
 from api import ApiError
@@ -69,6 +71,7 @@ def reading_slowly(apis):
         reader.join()
 
 
+@pytest.mark.silence
 def case_unread_memory():
     """Replies of 4 GB that nobody reads take 256 MiB, also where the node can have little more."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:

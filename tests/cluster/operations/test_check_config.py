@@ -100,6 +100,7 @@ def case_foreign_addresses():
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 def case_own_addresses():
     """What the node has open is no obstacle, for whichever option it is named next."""
     with Cluster(1, options=SMALL) as cluster:

@@ -90,6 +90,7 @@ def case_wrong_date_named():
         wait_for_problems(cluster, cluster.nodes[0], ("wall_clocks", "concerns: node3."))
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 def case_slow_leader():
     """A leader whose log writes take 0.7 s hands over, and every node's doctor names its disk."""

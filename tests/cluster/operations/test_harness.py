@@ -1,32 +1,40 @@
-"""What every other case takes for granted of the harness."""
-import os
-import random
-import subprocess
-import sys
+"""The harness itself: which `election` a case gets, and what a failure prints."""
+import contextlib
+import io
+import re
+import shutil
+import time
 
 import pytest
 
-from harness import PORT_DICE, check, free_port
+import harness
+from harness import Cluster, check
 
-SUPPORT = os.path.join(os.path.dirname(__file__), "../support")
-
-
-def draw_here(seed):
-    PORT_DICE.seed(seed)
-    return free_port()
+pytestmark = pytest.mark.quick
 
 
-def draw_beside(seed):
-    """As a case would that runs at the same time."""
-    program = f"import harness; harness.PORT_DICE.seed({seed}); print(harness.free_port())"
-    return int(subprocess.check_output([sys.executable, "-B", "-c", program], cwd=SUPPORT,
-                                       timeout=20))
+def case_long_election_by_default():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        check(node.process.args[-2:] == ["--election", "2s"], f"it runs {node.process.args}")
+        with pytest.raises(harness.TestFailure, match="silence"):
+            node.pause()
 
 
-@pytest.mark.rounds(1, long=20)
-def case_ports(rounds):
-    """A port that was drawn is nobody else's, though no node listens on it yet."""
-    for seed in random.sample(range(2**32), rounds):
-        ports = [draw_here(seed), draw_here(seed), draw_beside(seed)]
-        check(len(set(ports)) == len(ports), f"seed {seed}: one port twice in {ports}")
-    return "draws from one seed differ, in one process and in two"
+@pytest.mark.silence
+def case_failure_prints_the_longest_pause():
+    printed = io.StringIO()
+    with contextlib.redirect_stdout(printed), pytest.raises(harness.TestFailure, match="planted"):
+        with Cluster(1) as cluster:
+            node = cluster.nodes[0]
+            command = node.process.args
+            node.pause()
+            time.sleep(0.8)
+            node.resume()
+            cluster.wait_ready()
+            check(False, "planted")
+    shutil.rmtree(cluster.folder)
+    check("--election" not in command, f"it runs {command}")
+    found = re.search(r"node 1: longest pause (\d+) ms", printed.getvalue())
+    # An idle node means to sleep for up to 300 ms, which is no pause.
+    check(found and int(found[1]) >= 490, f"the failure prints {printed.getvalue()}")

@@ -45,6 +45,7 @@ def slow_disk(cluster, node):
     os.unlink(switch)
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 def case_slow_disk_not_ready(rounds):
     """A follower whose log writes take 1.2 s is not ready, is no redundancy, and gets no lead."""

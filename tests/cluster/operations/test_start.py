@@ -306,6 +306,7 @@ def stop_at_once(node):
     return node.stop()
 
 
+@pytest.mark.silence
 def case_stop_admitting():
     """A leader that stops while it admits somebody ends in order."""
     with Cluster(3, options=["--election", "2s"], tls=False) as cluster:

@@ -123,6 +123,7 @@ def check_frozen(cluster, key, frozen_s, loses):
     check(held_s >= 0.99 * ttl_s, f"{key}: a lock of {ttl_s} s was granted after {held_s:.2f} s")
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(2, long=20)
 def case_redis_frozen_node(rounds):
     """A node is frozen after it has forwarded SET NX. The caller leaves, and sees its value at

@@ -287,6 +287,7 @@ def check_many_handshakes(node, trusting):
         check(all(stranger.recv(99) == b"+OK\r\n" for stranger in strangers), "AUTH after waiting")
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 def case_redis_tls(rounds):
     """TLS 1.2 and 1.3, redis-cli, and a renewed certificate."""

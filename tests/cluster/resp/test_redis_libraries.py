@@ -329,6 +329,7 @@ def case_manual_redis_sentinel(language):
             check(not minutes_of_locks(wire), "the example leaves its lock")
 
 
+@pytest.mark.silence
 def case_manual_redis_frozen():
     """The example for Node.js leaves a node that freezes while it holds its lock."""
     with guarded_cluster() as cluster:

@@ -72,6 +72,7 @@ def play(node, ours, theirs, number, variant):
     return around != before
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(60, long=3000)
 def case_redis_overtaken_scripts(rounds):
     """Another node commits a drawn write between a script's read and its commit. The replies and

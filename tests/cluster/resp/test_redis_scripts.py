@@ -265,6 +265,7 @@ def check_without_program(cluster, node):
         wait_until(lambda: wire.ask("EVAL", "return 1", 0) == 1, "the node finds the program")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 def case_redis_script_limits():
     """What a script may not do costs only its own call, and the operator learns of it."""

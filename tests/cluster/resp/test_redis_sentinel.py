@@ -154,6 +154,7 @@ def has_ipv6():
     return False
 
 
+@pytest.mark.silence
 def case_redis_sentinel_listeners():
     """A node that nobody has asked for a master tells each kind of listener of a frozen one."""
     rueidis = ["+sentinel", "+slave", "-sdown", "+sdown", "+switch-master", "+reboot"]

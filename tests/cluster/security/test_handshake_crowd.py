@@ -63,6 +63,7 @@ def paused(node):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 def case_handshake_begun_first():
     """epoll reports sockets in the order in which they were answered, however late it is asked."""
     with crowd(200) as (node, (begun, *others)), select.epoll() as epoll:
@@ -84,6 +85,7 @@ def case_handshake_begun_first():
         check(begun.is_answered(), "it was closed")
 
 
+@pytest.mark.silence
 def case_handshake_not_evicted():
     """A newcomer does not get the place of a connection that only waits for the node."""
     with crowd(UNAUTHENTICATED_MAX) as (node, strangers), socket.socket() as newcomer:

@@ -26,6 +26,7 @@ def await_one_root(cluster, old_file):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 @pytest.mark.parametrize("state", ["as_it_is", "recovered"])
 def case_old_disk_is_shut_out(state):
@@ -82,6 +83,7 @@ def case_sidecar_refuses_a_new_root():
         check(is_trusted(cluster.leader(), token_file), "nothing has changed")
 
 
+@pytest.mark.silence
 def case_routine_rotation_at_the_same_time():
     """Whichever request wins the first step, the root is new when --new-root has succeeded."""
     with Cluster(3, with_api=True) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
@@ -98,6 +100,7 @@ def case_routine_rotation_at_the_same_time():
         await_one_root(cluster, old_file)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("asked_at", ["leader", "follower"])
 @pytest.mark.parametrize("step", [1, 2, 3])
 def case_leader_killed(step, asked_at):

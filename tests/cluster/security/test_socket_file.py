@@ -14,6 +14,7 @@ from node_start import SMALL, log_of, mode_of, unshare, wait_answers
 NOBODY = 65534
 
 
+@pytest.mark.silence
 def case_socket_removed():
     """The file or its folder is removed: a new socket, unless another node has taken the path."""
     with Cluster(2, options=[*SMALL, "--socket-mode", "0640"], ready=False) as cluster:

@@ -27,6 +27,10 @@ from proxy import Proxy
 READY_DEADLINE_S = 20.0
 TIME_BOUNDS = bool(os.environ.get("TENURE_TIME_BOUNDS"))  # set by `tests/bench/run bounds`
 
+# A busy machine pauses a node for longer than the default `election`, and the failover that follows
+# fails a case about something else. suite.py fills this list for the cases without `silence`.
+LONG_ELECTION = []
+
 # Sockets that stand for the ports drawn last; far more than a case uses at a time.
 PORT_CLAIMS = collections.deque(maxlen=128)
 # Apart from the seeded generator, so that a port in use does not change a case's faults.
@@ -184,7 +188,8 @@ class Node(Endpoint):
             arguments += ["--api", self.api_address]
         if join:
             arguments += ["--join", join]
-        return arguments + self.cluster.options + self.options
+        options = self.cluster.options + self.options
+        return arguments + options + ([] if "--election" in options else self.cluster.election)
 
     def start(self, join=None, traps=None):
         """With traps something stands between the node and its disk: disk_trap.c knows them."""
@@ -205,6 +210,7 @@ class Node(Endpoint):
         self._reap()
 
     def pause(self):
+        check(not self.cluster.election, "a case that pauses a node needs the marker `silence`")
         self.process.send_signal(signal.SIGSTOP)
         self.is_paused = True
 
@@ -236,6 +242,16 @@ class Node(Endpoint):
 
     def is_up(self):
         return self.process is not None and not self.is_paused
+
+    def longest_delays(self):
+        """What tells a busy machine from a fault, as text. Only a node that runs knows it."""
+        try:
+            with self.api(2.0) as api:
+                fields = api.result("metrics")["fields"]
+            return (f"longest pause {fields['tenure_pause_max_ms']} ms, "
+                    f"longest log write {fields['tenure_disk_write_max_us'] // 1000} ms")
+        except (ApiError, KeyError):
+            return "it does not tell its longest pause"
 
     def tail(self, lines=15):
         """The end of its log, or the beginning of what a sanitizer has found."""
@@ -278,6 +294,7 @@ class Cluster:
         self.tls = tls
         self.options = [*options, *([] if tls else
                                     ["--insecure-network"] if network else ["--no-tls"])]
+        self.election = [] if with_proxies or network else list(LONG_ELECTION)
         self.with_proxies = with_proxies
         self.with_api = with_api
         self.network = network
@@ -296,15 +313,21 @@ class Cluster:
         return self
 
     def __exit__(self, kind, *_):
-        for node in self.nodes:
-            with contextlib.suppress(OSError):
-                node.end()
-        if kind is None or issubclass(kind, Skip):
+        has_failed = kind is not None and not issubclass(kind, Skip)
+        try:
+            delays = [node.longest_delays() for node in self.nodes if has_failed]
+        finally:
+            for node in self.nodes:
+                with contextlib.suppress(OSError):
+                    node.end()
+        if not has_failed:
             shutil.rmtree(self.folder, ignore_errors=True)
             return
         print(f"    everything is kept in {self.folder}")
         for node in self.nodes:
             print(f"    --- last lines of node {node.number}\n{node.tail()}", end="")
+        for node, text in zip(self.nodes, delays):
+            print(f"    node {node.number}: {text}")
 
     def program(self, name):
         return os.path.join(self.build, name)

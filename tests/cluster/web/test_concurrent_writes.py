@@ -44,6 +44,7 @@ def renewing(apis, **lease):
         list(renewers)
 
 
+@pytest.mark.silence
 def case_claims_of_one_owner():
     """A claim that only extends is served however old its `index` is, and keeps the token."""
     with distant_cluster(20) as (cluster, token_file), contextlib.ExitStack() as stack:
@@ -62,6 +63,7 @@ def case_claims_of_one_owner():
         equal_digests(cluster.nodes[:3])
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 300), (80, 100)])
 def case_serial_calls_round_the_nodes(round_trip_ms, sync_ms):
     """Each call goes to a node that has not yet heard of the one before."""
@@ -74,6 +76,7 @@ def case_serial_calls_round_the_nodes(round_trip_ms, sync_ms):
         check(ends == {"200": 12}, ends)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(80, 0), (0, 300)])
 def case_release_of_many_keys(round_trip_ms, sync_ms):
     keys = [f"{number:050}" for number in range(4000)]
@@ -89,6 +92,7 @@ def case_release_of_many_keys(round_trip_ms, sync_ms):
             check((end, left) == ("200", 0), f"{end}, and {left} stay")
 
 
+@pytest.mark.silence
 def case_release_all_beside_renewals():
     """It is done at the node that renews, on a busy and on an idle connection."""
     with distant_cluster(20) as (cluster, token_file), contextlib.ExitStack() as stack:
@@ -110,6 +114,7 @@ def case_release_all_beside_renewals():
         check(stalled <= 1, f"{stalled} of 8 are refused")
 
 
+@pytest.mark.silence
 def case_release_all_beside_renewals_elsewhere():
     """A renewal at another node may come from a client that has given the release up. So the
     release is refused, and both ways out that the error names work."""
@@ -133,6 +138,7 @@ def case_release_all_beside_renewals_elsewhere():
         check(far.get("count").json["count"] == 0, "the lease stays")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 0), (20, 300)])
 def case_waits_of_one_owner(round_trip_ms, sync_ms):
     """All are granted, though they have renewed their common ticket in turn."""
@@ -150,6 +156,7 @@ def case_waits_of_one_owner(round_trip_ms, sync_ms):
         equal_digests(cluster.nodes[:3])
 
 
+@pytest.mark.silence
 def case_waits_that_differ_in_meta():
     """One grant overtakes the other wait. Repeating that call sets its `meta` on the same lease."""
     with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:
@@ -169,6 +176,7 @@ def case_waits_that_differ_in_meta():
               (metas["200"], metas["OVERTAKEN"], first["token"]), (first, last))
 
 
+@pytest.mark.silence
 def case_short_wait_beside_a_long_one():
     """The short wait at another node withdraws their common ticket. The long one queues again."""
     with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:
@@ -188,6 +196,7 @@ def case_short_wait_beside_a_long_one():
         check(end_of(long) == "200", "the long wait is not granted")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("way", ["node_dies", "retransmitted"])
 def case_writes_given_up_early(way):
     """Clients give up within 250 ms of their requests' arrival, and acquire at another node."""

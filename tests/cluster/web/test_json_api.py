@@ -447,6 +447,7 @@ def check_lost_quorum(cluster, token_file):
             check(last[2]["error"]["code"] == "UNAVAILABLE", f"without a leader: {last}")
 
 
+@pytest.mark.silence
 def case_json_api_limits():
     """A crowd, a reader that does not read, and a node that loses its quorum."""
     with Cluster(3, options=HTTP, ready=False) as cluster:
@@ -463,6 +464,7 @@ def case_json_api_limits():
         check_lost_quorum(cluster, token_file)
 
 
+@pytest.mark.silence
 def case_json_api_large():
     """Replies and bodies beyond the node's room for them get 503, and no connection breaks."""
     with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:

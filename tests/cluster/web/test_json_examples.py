@@ -184,6 +184,7 @@ def case_json_example_node_imported():
             check(example.process.wait(60) == 0, "the program ends by itself")
 
 
+@pytest.mark.silence
 def case_json_example_curl():
     needs("curl", "jq")
     with Cluster(1, options=HTTP) as cluster:

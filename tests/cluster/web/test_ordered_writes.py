@@ -113,6 +113,7 @@ def delayed(way: str, cluster: Cluster, node: Node) -> Iterator[None]:
         node.resume()
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("way", WAYS)
 def case_late_writes(way: str) -> str:
     """Each owner gives a write up, and acquires again at another node. Then the write arrives."""
@@ -155,6 +156,7 @@ def case_late_writes(way: str) -> str:
     return f"none of {len(owners)} late writes did harm: {dict(ends)}"
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("disguise", ["resent_reply", "late_handshake", "continue"])
 def case_late_write_looks_recent(disguise: str) -> None:
     """The kernel says that the node has just sent data, or that the connection is new. Yet the
@@ -186,6 +188,7 @@ def case_late_write_looks_recent(disguise: str) -> None:
         check(end in ("OVERTAKEN", "dropped"), f"it failed for another reason: {end}")
 
 
+@pytest.mark.silence
 def case_late_withdrawal() -> None:
     """A waiter's node freezes. The waiter hangs up and goes on at another, and the node wakes."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
@@ -248,6 +251,7 @@ def prioritize(nodes: list[Node]) -> None:
         raise Skip("this needs the right to raise a priority") from None
 
 
+@pytest.mark.silence
 def case_slow_commit() -> None:
     """A prompt release is done however long its commit takes, though the lease was renewed on
     another connection."""
