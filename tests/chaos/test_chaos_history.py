@@ -11,6 +11,7 @@ from tenure._internal.rpc.call import Call
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_repeated_claim():
     """The connection breaks when the node has answered a claim, and the client repeats it."""
     answer, broken, repeated = Call.answer, {}, []

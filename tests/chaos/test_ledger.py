@@ -13,6 +13,7 @@ from ledger import HANG_S, IDLE_MS, Ledger
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.timeout(2 * HANG_S)
 def case_ledger_refuses_unprotected_turns() -> None:
     """The gateways are built without the permit of a turn."""

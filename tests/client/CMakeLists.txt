@@ -68,4 +68,4 @@ tenure_register(test_manual COMMAND ${Python3_EXECUTABLE}
 tenure_slow(test_cli test_client test_crowds test_dev test_doctor test_examples test_keeper
     test_keeper_hazards test_keeper_latency test_keeper_permits test_keeper_release
     test_lease_set_races test_libtenure test_protocol_message test_reserve test_shutdown
-    test_silent_node test_teardown_claim test_watch)
+    test_dials test_keeper_renew test_malformed test_silent_node test_teardown_claim test_watch)

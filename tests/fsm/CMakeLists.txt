@@ -46,4 +46,4 @@ target_sources(test_handover_cost PRIVATE
     driver.c ${counted_sources} ${PROJECT_SOURCE_DIR}/fsm/base/tree.c)
 target_compile_options(test_handover_cost PRIVATE -finstrument-functions)
 
-tenure_slow(test_fsm_dedupe test_fsm_random test_handover_cost test_snapshot_rows)
+tenure_slow(test_changes test_fsm_dedupe test_fsm_random test_handover_cost test_snapshot_rows)

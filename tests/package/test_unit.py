@@ -38,6 +38,7 @@ def start_notified(node, name, join=None):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_notify():
     check(values_of("Type") == ["notify"], "the unit waits for the message")
     with Cluster(3, options=PACKAGED, ready=False) as cluster:

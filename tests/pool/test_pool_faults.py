@@ -143,6 +143,7 @@ async def evict_in_an_outage(scene, limit, outage_s):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.parametrize("outage_s", [0, 1])
 @pytest.mark.parametrize("limit", ["capacity", "fleet_capacity"])
 def case_an_eviction_in_an_outage_costs_one_sandbox(limit, outage_s):
@@ -169,6 +170,7 @@ async def write_a_late_stop_record(scene):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_a_late_stop_record_overrides_no_turn():
     play(write_a_late_stop_record)
 
@@ -198,6 +200,7 @@ async def pause_a_turn(scene, is_stopped):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stopped", [False, True])
 def case_a_paused_turn_is_protected_again_unless_a_stop_has_begun(is_stopped):
     play(pause_a_turn, is_stopped)

@@ -68,5 +68,6 @@ tenure_case(month LABELS pure SHORT 20000 LONG 2592000 TIMEOUT 480)
 
 tenure_slow(test_disk_full test_disk_restart test_fsck_damage test_fsck_tail test_guard_cluster
     test_log_buffer test_message_codec test_recovery test_replica_chance test_replica_clock
-    test_replica_commands test_replica_compaction test_replica_disk test_replica_failover
-    test_replica_lost_cut test_replica_rollback test_replica_snapshots test_snapshot_transfer)
+    test_replica_commands test_replica_compaction test_replica_damage test_replica_disk
+    test_replica_failover test_replica_lost_cut test_replica_rollback test_replica_snapshots
+    test_snapshot_transfer)

@@ -88,6 +88,7 @@ def test_a_pass_with_uncommitted_changes_does_not_count_for_the_commit(checkout)
     assert checkout.run("group") == (0, ["two", "three"])
 
 
+@pytest.mark.slow
 def test_an_interrupted_step_cleans_up_and_has_no_result(checkout):
     checkout.run("group")
     (checkout.path / "build/ctrl-c").touch()

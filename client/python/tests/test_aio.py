@@ -86,6 +86,7 @@ def unhurried(monkeypatch):
     monkeypatch.setattr("tenure._internal.rpc.driver._RELEASE_NS_MAX", int(WAIT_S * 10**9))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("unhurried")
 @on_loop
 async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper):
@@ -233,6 +234,7 @@ async def test_a_key_is_not_reusable_from_the_question_whether_it_is_idle(client
     assert keeper.reusable("box")
 
 
+@pytest.mark.slow
 @on_loop
 async def test_another_task_may_close_a_watch(client, _):
     watch = client.watch()

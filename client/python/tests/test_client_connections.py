@@ -107,6 +107,7 @@ sys.exit(os.waitpid(child, 0)[1])
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("connections", [0, 1, 3])
 def test_a_child_without_a_free_descriptor_keeps_no_copies(connections: int) -> None:
     path = os.pathsep.join(filter(None, (PACKAGE, os.environ.get("PYTHONPATH", ""))))

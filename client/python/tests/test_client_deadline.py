@@ -43,6 +43,7 @@ def test_the_deadline_counts_from_before_the_keys_are_looked_at(fake: FakeNode) 
     assert fake.requests == []
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("patient")
 def test_an_answer_just_after_the_deadline_counts(fake: FakeNode) -> None:
     def at_the_end(peer: Peer, number: int, method: str, names: dict[str, Any]) -> None:
@@ -54,6 +55,7 @@ def test_an_answer_just_after_the_deadline_counts(fake: FakeNode) -> None:
         assert client.take("a", ttl_ms=1000).ok
 
 
+@pytest.mark.slow
 @pytest.mark.time_bound
 def test_an_answer_that_does_not_come_is_unknown_and_can_come_no_more(fake: FakeNode) -> None:
     late = threading.Event()

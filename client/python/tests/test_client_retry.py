@@ -24,6 +24,7 @@ def test_what_is_not_done_is_asked_again_on_the_same_connection(fake: FakeNode) 
     assert len(fake.requests) == 3 and fake.connections == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("patient")
 @pytest.mark.time_bound
 def test_what_stays_not_done_is_unavailable_by_the_deadline(fake: FakeNode) -> None:

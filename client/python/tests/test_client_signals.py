@@ -206,6 +206,7 @@ def may_drop_a_result(frame: traceback.FrameSummary) -> bool:
     return sys.version_info < (3, 11) and (returns or frame.filename == __file__)
 
 
+@pytest.mark.slow
 def test_an_interrupted_call_is_settled_by_a_real_node(client: Client, alarm: Any) -> None:
     """Wherever the signal strikes nothing stays granted, and no later reply is another call's."""
     interrupted = dropped = 0

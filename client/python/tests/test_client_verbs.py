@@ -79,6 +79,7 @@ def test_many_keys_are_answered_in_their_order(client: Client) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_ten_thousand_keys_go_in_one_call(client: Client) -> None:
     keys = [f"k{number}" for number in range(10_000)]
     assert all(one.ok for one in client.claim_many(keys, ttl_ms=600_000))

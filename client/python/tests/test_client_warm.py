@@ -102,6 +102,7 @@ def test_what_a_broken_reply_has_granted_is_released_once(fake, warm):
     assert fake.methods() == ["take", "release"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_long", [False, True], ids=["short reply", "long reply"])
 def test_an_interrupt_at_any_step_leaves_no_lease_and_no_slot(client, monkeypatch, is_long):
     if is_long:

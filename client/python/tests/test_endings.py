@@ -71,6 +71,7 @@ def test_a_program_ends_inside_every_block(client, node, environment, ending, co
     assert ending.startswith("collected_on") or client.owner("kept") is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "ending", ["interrupted_waiter", "run_ends_with_waiters", "loop_closed_with_waiters"])
 def test_a_program_that_ends_while_it_waits_leaves_no_ticket(client, node, environment, ending):
@@ -82,6 +83,7 @@ def test_a_program_that_ends_while_it_waits_leaves_no_ticket(client, node, envir
     assert client.release("taken") and client.count().count == 0
 
 
+@pytest.mark.slow
 def test_cancelling_all_other_tasks_ends_no_renewal(node, space):
     async def main():
         client = aio.Client(node.socket_path, namespace=space)

@@ -142,6 +142,7 @@ def test_wrong_permits_are_refused_at_once(key, permits):
         tenure.Client("/nobody/listens").lock(key, ttl_ms=LONG_MS, permits=permits)
 
 
+@pytest.mark.slow
 def test_a_shutdown_ends_the_campaign_of_another_thread(client, threads):
     with client.lock("boss", ttl_ms=LONG_MS) as held:
         campaign = client.election("boss").campaign(ttl_ms=LONG_MS)
@@ -204,6 +205,7 @@ def test_a_wrong_argument_is_refused_at_once(fake, verb, wrong):
     assert caught.value.field in wrong
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("is_taken", [False, True])
 def test_an_interrupted_acquire_leaves_neither_ticket_nor_lease(is_taken):
@@ -221,6 +223,7 @@ def test_an_interrupted_acquire_leaves_neither_ticket_nor_lease(is_taken):
         assert is_taken or given.pop().release() is None
 
 
+@pytest.mark.slow
 def test_an_interrupt_while_a_timeout_withdraws_the_ticket_leaves_none(client):
     def strike(frame, event, _):
         if event == "call" and frame.f_code.co_name == "withdraw":

@@ -77,6 +77,7 @@ def installed(monkeypatch):
     monkeypatch.setenv("PATH", os.environ["TENURE_BUILD"])
 
 
+@pytest.mark.slow
 def test_a_real_node_keeps_its_leases_over_a_restart_and_leaves_nothing(installed):
     assert RealNode.is_installed()
     with RealNode() as node, Client(node.socket_path) as client:
@@ -98,6 +99,7 @@ def has_ended(pid):
         return True
 
 
+@pytest.mark.slow
 def test_a_real_node_outlasts_its_thread_but_not_its_process(installed):
     code = ("import threading, tenure.testing; node = tenure.testing.RealNode(); "
             "thread = threading.Thread(target=node.start); thread.start(); thread.join(); "

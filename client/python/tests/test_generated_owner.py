@@ -46,6 +46,7 @@ def test_a_pickle_loaded_under_the_same_pid_has_another_owner():
     assert owner.encode() not in base64.b64decode(saved)
 
 
+@pytest.mark.slow
 def test_forked_children_with_one_pid_have_their_own_owners():
     assert len(set(as_pid_1("os.getpid = lambda: 1\n" + FORK))) == 3
 

@@ -284,6 +284,7 @@ for thread in threads:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["children", "orphans"])
 def test_c7_after_a_fork_each_process_is_on_its_own(node: Node, space: str, mode: str) -> None:
     paths = [os.path.join(ROOT, "client", "python"), os.environ.get("PYTHONPATH", "")]
@@ -316,6 +317,7 @@ signal.pause()
 """
 
 
+@pytest.mark.slow
 def test_c7_a_wait_ends_with_its_process_though_a_child_lives_on(fake: FakeNode) -> None:
     """Or the node would grant the key to nobody."""
     asked = threading.Event()

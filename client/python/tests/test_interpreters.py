@@ -105,6 +105,7 @@ async def test_a_shallow_copy_shares_the_leases(world):
     assert not await lock.locked()
 
 
+@pytest.mark.slow
 async def test_the_renewing_task_keeps_no_generator_of_a_request_alive(world):
     lock, variable = world.client().lock("box", ttl_ms=300), contextvars.ContextVar("stream")
 

@@ -130,6 +130,7 @@ def test_an_interrupted_reserve_leaves_no_reservation(gateway):
         check_free(gateway, key)
 
 
+@pytest.mark.slow
 def test_an_interrupted_promote_leaves_the_lease_or_nothing(gateway):
     reservations, given = [], []
 
@@ -145,6 +146,7 @@ def test_an_interrupted_promote_leaves_the_lease_or_nothing(gateway):
     assert given.pop().end()
 
 
+@pytest.mark.slow
 def test_an_interrupted_release_lets_go_once_the_keeper_has_the_call(gateway):
     keeper = gateway.keeper
     held = [key for key in sweep(keeper.release, gateway.claim) if keeper.holds(key)]
@@ -152,11 +154,13 @@ def test_an_interrupted_release_lets_go_once_the_keeper_has_the_call(gateway):
     assert held == ["key-0", "key-1", "key-2"]
 
 
+@pytest.mark.slow
 def test_an_interrupted_release_of_another_token_leaves_the_lease(gateway):
     for key in sweep(lambda key: gateway.keeper.release(key, if_token=1), gateway.claim):
         assert gateway.keeper.holds(key), key
 
 
+@pytest.mark.slow
 def test_an_interrupted_release_of_a_short_lock_frees_its_key(client):
     leases = []
 

@@ -14,6 +14,7 @@ from tenure.testing import MemoryNode
 from test_interrupts import sweep
 
 
+@pytest.mark.slow
 def test_workers_renew_a_lock_a_marker_and_a_keepers_lease_in_real_time(client):
     """When they do is tested in virtual time: see test_*_timing.py."""
     with client.lock("box", ttl_ms=KEPT_MS) as lease, Keeper(client) as keeper:
@@ -104,6 +105,7 @@ def test_a_wrong_argument_is_refused_at_once(client, wrong):
     assert caught.value.field in wrong
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_an_interrupted_acquire_leaves_no_lease(client):
     given = []

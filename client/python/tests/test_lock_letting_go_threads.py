@@ -24,6 +24,7 @@ def lost():
             lease.release()
 
 
+@pytest.mark.slow
 def test_a_job_that_walks_away_frees_the_key(lost):
     lock, _ = lost
     wait_for(lambda: not lock.locked(), "the expiry")
@@ -36,6 +37,7 @@ def test_a_job_that_pauses_keeps_the_key(lost):
     assert not lock.acquire(timeout=2) and lease.holds()
 
 
+@pytest.mark.slow
 def test_a_monitor_does_not_keep_a_job_from_acquiring_again(lost):
     def poll():
         while not done.wait(0.02):

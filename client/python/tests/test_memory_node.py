@@ -301,6 +301,7 @@ def test_a_new_grant_that_nobody_heard_of_is_settled(
     assert [one.reason for one in left] == [Reason.SETTLED]
 
 
+@pytest.mark.slow
 def test_what_was_done_to_a_lease_of_ones_own_stays_done_unheard(
     node: MemoryNode, client: tenure.Client
 ) -> None:

@@ -43,6 +43,7 @@ def test_a_given_or_equal_namespace_is_no_conflict(opener, default, monkeypatch,
     assert not caplog.records
 
 
+@pytest.mark.slow
 def test_a_job_under_hold_is_warned_once(monkeypatch):
     program = "from tenure import Client, aio; aio.Client(); print(Client().namespace)"
     build = os.environ["TENURE_BUILD"]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from nodes import A, B, TTL_MS, Wire
 
 
@@ -49,6 +51,7 @@ def test_a_key_that_is_named_twice_is_done_once_as_first_named(wire: Wire, ns: s
     assert lease is not None and lease["meta"] == b"first"
 
 
+@pytest.mark.slow
 def test_ten_thousand_keys_are_granted_renewed_and_released(wire: Wire, ns: str) -> None:
     keys = [f"k/{number}" for number in range(10_000)]
     granted = wire.many("claim", keys, ns=ns, owner=A, ttl_ms=TTL_MS)

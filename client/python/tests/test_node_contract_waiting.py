@@ -99,6 +99,7 @@ def test_a_take_waits_for_the_end_of_a_teardown(wire: Wire, ns: str, waiting: An
     assert caller.hear()[0]["outcome"] == "GRANTED"
 
 
+@pytest.mark.slow
 @pytest.mark.time_bound
 def test_an_adoption_waits_for_the_end_of_the_grace(wire: Wire, ns: str) -> None:
     wire.one("take", "k", ns=ns, owner=A, ttl_ms=TTL_MS)

@@ -425,6 +425,7 @@ def test_random_commands_are_answered_alike(match: Match) -> None:
     assert not missing, f"never seen: {missing}"
 
 
+@pytest.mark.slow
 def test_random_permits_and_tickets_are_answered_alike(match: Match) -> None:
     author, seen = QueueAuthor(SEED), set()
     for number in range(QUEUE_ROUNDS):

@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 WITHOUT_LINUX = """
 import os, select, socket, time
 
@@ -47,6 +49,7 @@ with tenure.testing.MemoryNode() as node, tenure.Client(node.socket_path) as cli
 """
 
 
+@pytest.mark.slow
 def test_the_node_in_memory_needs_no_name_of_linux():
     package = os.path.join(os.path.dirname(__file__), "..")
     subprocess.run([sys.executable, "-B", "-c", PROGRAM], cwd=package, check=True, timeout=60)

@@ -401,6 +401,7 @@ sys.exit(pytest.main(["-q", "-p", "no:cacheprovider", "-k", "not pure_python", s
 """
 
 
+@pytest.mark.slow
 def test_pure_python_msgpack_does_the_same() -> None:
     done = subprocess.run(
         [sys.executable, "-B", "-c", PURE, __file__],

@@ -225,6 +225,7 @@ def test_a_node_of_another_cluster_is_skipped(url):
         client.hello()
 
 
+@pytest.mark.slow
 def test_the_port_for_peers_gets_its_remedy(served, token):
     """OpenSSL's defaults decide whether the handshake gets as far as the certificate."""
     with pytest.raises((DeniedError, UnavailableError), match="not the one of --listen"):
@@ -431,6 +432,7 @@ def test_a_renewal_waits_for_a_write_that_could_shorten_its_lease(
         assert is_sent("a") == (True, True)
 
 
+@pytest.mark.slow
 def test_a_shutdown_ends_a_wait_whose_channel_cannot_be_closed(url, space, lose_reply, monkeypatch):
     async def fail_to_close(*_):
         return UnavailableError("not yet", status="NO_LEADER")

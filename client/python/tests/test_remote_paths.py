@@ -140,6 +140,7 @@ def test_every_name_stays_usable_when_the_resolver_goes_silent(served, link, res
         connect()
 
 
+@pytest.mark.slow
 def test_a_name_is_looked_up_again_before_its_old_addresses_are_used_up(
         served, link, resolver, connecting):
     old = link()
@@ -166,6 +167,7 @@ def test_an_address_that_has_ended_a_connection_is_not_the_first_to_be_tried(ser
         assert pool.remote.nodes.hosts[0].port == other.place[1]
 
 
+@pytest.mark.slow
 def test_a_silent_connection_is_kept_while_no_other_is_answered(served, link):
     slow = link()
     client = Client(url_of(served, "%s:%d" % slow.place), deadline_ms=20_000)
@@ -178,6 +180,7 @@ def test_a_silent_connection_is_kept_while_no_other_is_answered(served, link):
         assert take.result().ok
 
 
+@pytest.mark.slow
 def test_a_silent_connection_is_left_for_a_new_one_to_the_same_node(served, link):
     dead = link()
     with Client(url_of(served, "%s:%d" % dead.place), deadline_ms=20_000) as client:
@@ -186,6 +189,7 @@ def test_a_silent_connection_is_left_for_a_new_one_to_the_same_node(served, link
         assert client.claim("moved", ttl_ms=1000).ok
 
 
+@pytest.mark.slow
 def test_the_connection_that_ends_a_silence_is_not_left_with_the_silent_ones(
         served, link, monkeypatch):
     dead, logins, meet = link(), [], Nodes.meet
@@ -197,6 +201,7 @@ def test_the_connection_that_ends_a_silence_is_not_left_with_the_silent_ones(
         assert logins and not any(node.is_left for node in logins)
 
 
+@pytest.mark.slow
 def test_a_silent_dial_does_not_hide_why_the_node_was_left(served, link, monkeypatch):
     def quarantine(connection, reply):
         reply.error, port.is_silent = UnavailableError("quarantined", status="QUARANTINED"), True
@@ -218,6 +223,7 @@ def test_a_call_that_is_too_late_to_dial_learns_why_the_node_was_left():
     assert text.endswith(f"; {left}, earlier: quarantined") and text.count("earlier") == 1
 
 
+@pytest.mark.slow
 def test_a_silent_login_at_a_socket_does_not_hide_an_earlier_refusal(served, fake):
     def refuse_once(peer, number, *_):
         if peer.number == 0:
@@ -254,6 +260,7 @@ def test_a_token_file_that_has_appeared_is_not_blamed_at_a_socket(served, fake, 
     assert "token" not in str(raised.value)
 
 
+@pytest.mark.slow
 def test_the_callers_of_a_client_share_one_search(served, link):
     silent = link()
     silent.is_silent = True
@@ -291,6 +298,7 @@ def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):
     assert Client(url_of(served, "%s:%d" % link(delay_s=1.1).place), deadline_ms=60_000).hello()
 
 
+@pytest.mark.slow
 def test_the_kernel_measures_the_way_to_a_proxy_and_replies_the_way_to_the_node(served, link):
     with Client(url_of(served, "%s:%d" % link(delay_s=0.3).place), deadline_ms=60_000) as client:
         client.hello()
@@ -423,6 +431,7 @@ def test_a_signal_handler_may_call_on_top_of_a_search(served, monkeypatch):
         assert client.hello()
 
 
+@pytest.mark.slow
 def test_interrupts_that_skip_all_cleanup_do_not_block_the_queue(served, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
@@ -487,6 +496,7 @@ print(len(failed), max(sum(0 <= other - one < 1 for other in dials) for one in d
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["threads", "gevent"])
 def test_a_refusal_costs_a_crowd_few_dials(served, link, environment, kind):
     if kind == "gevent":

@@ -92,6 +92,7 @@ def test_locks_of_any_ttl_share_one_thread_that_ends_with_the_last(client):
     assert set(threading.enumerate()) <= before
 
 
+@pytest.mark.slow
 def test_neither_a_blocked_callback_nor_a_lack_of_threads_costs_a_lock(client, monkeypatch):
     def block(_):
         is_called.set()
@@ -111,6 +112,7 @@ def test_neither_a_blocked_callback_nor_a_lack_of_threads_costs_a_lock(client, m
         assert kept.holds()
 
 
+@pytest.mark.slow
 def test_a_log_handler_that_blocks_over_one_loss_costs_no_other_lock(client, monkeypatch):
     class Blocking(logging.Handler):
         def emit(self, record):

@@ -62,6 +62,7 @@ def test_a_slow_finalizer_on_a_worker_keeps_its_own_lock_and_all_others(client, 
         assert all(held.get(timeout=WAIT_S)) and lost == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", STEPS)
 def test_an_exception_that_ends_a_worker_costs_no_lock(client, monkeypatch, step):
     """Under gevent a signal handler raises in whichever greenlet runs."""
@@ -78,6 +79,7 @@ def test_an_exception_that_ends_a_worker_costs_no_lock(client, monkeypatch, step
             assert earlier.holds() and later.holds()
 
 
+@pytest.mark.slow
 def test_with_a_contested_gil_a_renewal_neither_polls_nor_starts_a_thread(client, monkeypatch):
     """Each would wait for the end of a long C call, for which the pause stands in."""
     def profile(_, event, function):
@@ -101,6 +103,7 @@ def test_with_a_contested_gil_a_renewal_neither_polls_nor_starts_a_thread(client
         threading.setprofile(sys.getprofile())
 
 
+@pytest.mark.slow
 def test_a_log_handler_that_raises_hides_no_loss(client, monkeypatch):
     class Raising(logging.Handler):
         def emit(self, record):

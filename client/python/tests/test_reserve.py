@@ -257,6 +257,7 @@ def hasty() -> Iterator[None]:
     sys.setswitchinterval(before)
 
 
+@pytest.mark.slow
 def test_nobody_is_handed_what_is_being_stopped(hasty: None) -> None:
     with MemoryNode() as node, Gateway(node.socket_path, "default") as gateway:
         books = Books(gateway)

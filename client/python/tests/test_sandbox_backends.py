@@ -142,6 +142,7 @@ async def test_a_create_keeps_its_slot_if_the_provisioners_answer_was_lost(bed):
         assert used == [0, 1, 2, 3]
 
 
+@pytest.mark.slow
 def test_a_shutdown_at_exit_reaches_a_provisioner_by_its_name(environment):
     program = """if True:
         import atexit, sys, tenure.sandbox as sandbox

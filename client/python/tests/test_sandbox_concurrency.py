@@ -197,6 +197,7 @@ def pool():
     assert "tenure-pool" not in {thread.name for thread in threading.enumerate()}
 
 
+@pytest.mark.slow
 def test_many_threads_share_a_blocking_pool(pool):
     def turn(number):
         with pool.turn("alice", str(number % 5)) as sandbox:

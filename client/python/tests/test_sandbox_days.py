@@ -32,6 +32,7 @@ def test_the_days_draw_every_field_of_the_config():
     assert drawn == {field.name for field in dataclasses.fields(Config)}
 
 
+@pytest.mark.slow
 def test_each_scene_ends_its_sandboxes_for_the_expected_reasons():
     count = len(SCENES) + len(ALWAYS)
     assert f"{count} of {count} runs" in search("--scene", "all", "--stride", 10**6)
@@ -61,16 +62,19 @@ def test_a_seed_repeats_its_history(seed):
     assert alone.splitlines()[1:-1] == later.splitlines()[:-1] != earlier.splitlines()[1:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [2948, 4886, 4996])
 def test_the_stop_of_a_successor_without_incarnations_is_reported_once(seed):
     history = search(seed, 1, "--history")
     assert history.count(" ended (") == history.count("): stopped") > 1
 
 
+@pytest.mark.slow
 def test_a_create_that_takes_its_lease_back_looks_for_room_again():
     assert "1 of 1 runs" in search(7039, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.xfail(reason="only a record keeps the slot of an unanswered create, and that can fail")
 def test_a_create_whose_answer_and_record_are_lost_keeps_its_slot():
     assert "1 of 1 runs" in search(8126, 1)

@@ -250,6 +250,7 @@ async def test_a_death_in_a_single_use_is_not_hidden_by_its_stop(bed):
     assert reasons(pool) == {"died": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code, logs_s, said", [
     (137, 0, "exit code 137 (out of memory)"),
     (0, 0, "exit code 0 (a process in it had run out of memory)"),

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from sandbox_bed import ID, PAIR, async_face, warm
 
 IDLE_MS = 1000
@@ -17,6 +19,7 @@ async def outlast_own_turn(bed):
     return owner
 
 
+@pytest.mark.slow
 @async_face
 async def test_a_long_turn_elsewhere_counts_as_use(bed):
     owner = await outlast_own_turn(bed)

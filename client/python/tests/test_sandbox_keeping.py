@@ -295,6 +295,7 @@ async def test_queued_acquires_share_the_failure_of_a_check(bed):
     await warm(pool)
 
 
+@pytest.mark.slow
 @async_face
 async def test_a_call_whose_timer_fires_early_has_used_up_the_backends_time(bed):
     """uvloop's clock has whole milliseconds."""

@@ -28,6 +28,7 @@ async def test_the_lease_is_taken_before_the_sandbox_is_created(bed):
     assert sandbox.holds() and sandbox.id == ID and sandbox.token == bed.peer.owner(ID).token
 
 
+@pytest.mark.slow
 @both_faces
 async def test_nothing_is_created_or_reused_without_a_node(bed):
     pool = bed.pool(deadline_ms=300)

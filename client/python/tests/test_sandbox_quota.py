@@ -101,6 +101,7 @@ async def test_a_sandbox_with_a_turn_elsewhere_is_not_evicted_and_stays_counted(
     assert turn.is_protected() and list(bed.backend.instances) == [ID]
 
 
+@pytest.mark.slow
 @async_face
 async def test_waiters_are_served_in_order_and_a_user_at_her_limit_holds_up_nobody(bed):
     pools = [bed.pool(user_capacity=1, fleet_capacity=2) for _ in range(2)]

@@ -158,6 +158,7 @@ def test_the_logging_of_the_program_fails_no_stop(fault, caplog, monkeypatch):
         assert sorted(end.sandbox_id for end in ends(caplog)) == sorted(ids)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hanging", ["find", "listed"])
 def test_single_uses_are_stopped_although_a_check_hangs(hanging):
     async def scene(bed):
@@ -171,6 +172,7 @@ def test_single_uses_are_stopped_although_a_check_hangs(hanging):
     play(scene)
 
 
+@pytest.mark.slow
 def test_a_slow_list_does_not_hide_the_death_of_a_single_use():
     async def scene(bed):
         pool = bed.pool()
@@ -196,6 +198,7 @@ def test_a_shutdown_reports_a_death_that_no_pass_has_seen(stop):
     play(scene)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hanging", ["listed", "find", "explain"])
 def test_a_shutdown_ends_in_time_although_its_search_for_deaths_hangs(hanging):
     async def scene(bed):

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from sandbox_bed import PAIR, TTL_MS, Gate, async_face, both_faces, until, warm
 
 
@@ -85,6 +87,7 @@ async def test_the_revision_of_a_killed_pool_counts_until_its_lease_ends(bed):
     assert (await warm(new)).url == "new"
 
 
+@pytest.mark.slow
 @async_face
 async def test_a_turn_keeps_its_sandbox_and_holds_up_no_acquire(bed):
     old, new = await started(bed, "old"), await started(bed, "new")

@@ -166,6 +166,7 @@ async def test_another_loop_waits_for_a_late_reply_and_fails_no_other_call(node,
     assert await other
 
 
+@pytest.mark.slow
 def test_another_loop_closes_the_connection_of_a_stopped_loop_before_it_asks(fake):
     async def give_up():
         others = [await node.start(client, key) for key in ("held-lone", "held-other")]
@@ -186,6 +187,7 @@ def test_another_loop_closes_the_connection_of_a_stopped_loop_before_it_asks(fak
         first.run_until_complete(client.close())
 
 
+@pytest.mark.slow
 def test_a_hang_up_that_the_kernel_refuses_fails_no_call_of_another_loop(fake, monkeypatch):
     async def give_up():
         others = [await node.start(client, key) for key in ("held-lone", "held-other")]

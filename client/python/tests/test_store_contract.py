@@ -255,6 +255,7 @@ def test_peer_that_was_taken_from_learns_it_at_its_next_renewal(place: Place) ->
     assert peer.renew("box") is LOST
 
 
+@pytest.mark.slow
 def test_lapsed_lease_comes_back_only_by_the_callers_own_claim(place: Place) -> None:
     me = place.store(ME, ttl=1.0)
     assert me.take("box")
@@ -264,6 +265,7 @@ def test_lapsed_lease_comes_back_only_by_the_callers_own_claim(place: Place) -> 
     assert me.claim("box")
 
 
+@pytest.mark.slow
 def test_renewed_lease_outlives_its_ttl(place: Place) -> None:
     me, peer = place.store(ME, ttl=1.5), place.store(PEER, at=1)
     assert me.take("box")
@@ -273,6 +275,7 @@ def test_renewed_lease_outlives_its_ttl(place: Place) -> None:
     assert peer.claim("box") is False
 
 
+@pytest.mark.slow
 def test_taking_ones_own_lease_again_prolongs_it(place: Place) -> None:
     me, peer = place.store(ME, ttl=1.5), place.store(PEER, at=1)
     for _ in range(6):
@@ -281,6 +284,7 @@ def test_taking_ones_own_lease_again_prolongs_it(place: Place) -> None:
     assert peer.claim("box") is False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("for_destroy", [False, True])
 def test_lease_that_is_not_renewed_is_gone_soon_after_its_ttl(
     place: Place, for_destroy: bool
@@ -291,6 +295,7 @@ def test_lease_that_is_not_renewed_is_gone_soon_after_its_ttl(
     assert peer.take("box") is True
 
 
+@pytest.mark.slow
 def test_shorter_ttl_of_the_last_write_counts(place: Place) -> None:
     peer = place.store(PEER, at=1)
     assert place.store(ME).claim("box")
@@ -312,6 +317,7 @@ def test_refusals_do_not_keep_a_lease_alive(
     assert time.monotonic() - began_s >= 0.99
 
 
+@pytest.mark.slow
 def test_heartbeat_holds_a_teardown_that_lasts_longer_than_its_ttl(place: Place) -> None:
     me, peer = place.store(ME, ttl=1.5), place.store(PEER, at=1)
     for _ in range(6):
@@ -677,6 +683,7 @@ def _call_twice_over(path: str, said: Connection) -> None:
     call("main", store.take)
 
 
+@pytest.mark.slow
 def test_call_in_a_signal_handler_on_top_of_a_running_call(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "silent.sock"
     process_kind = multiprocessing.get_context("fork")

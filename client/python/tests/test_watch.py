@@ -177,6 +177,7 @@ def test_what_the_node_has_forgotten_is_listed_again(fake: FakeNode) -> None:
     assert [names.get("from") for _, _, names in fake.requests] == [b"1", None]
 
 
+@pytest.mark.slow
 @pytest.mark.time_bound
 def test_a_node_that_comes_back_is_found_by_the_stream(memory: MemoryNode) -> None:
     with Client(memory.socket_path) as client, watching(client, deadline_ms=1000) as watch:
@@ -233,6 +234,7 @@ def test_an_error_of_the_node_is_raised(ours: Client) -> None:
     assert caught.value.field == "from"
 
 
+@pytest.mark.slow
 def test_another_thread_ends_the_iteration(memory: MemoryNode) -> None:
     with Client(memory.socket_path) as client, watching(client) as watch:
         assert isinstance(next(watch), ListAgain)

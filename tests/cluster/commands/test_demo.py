@@ -14,6 +14,7 @@ from console import ROOT
 pytestmark = pytest.mark.quick
 
 
+@pytest.mark.slow
 def test_the_demo_starts_with_a_long_tmpdir_and_ends_cleanly_on_ctrl_c(tmp_path):
     too_long_for_a_socket = tmp_path / (108 * "x")
     too_long_for_a_socket.mkdir()

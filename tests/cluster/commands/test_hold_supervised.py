@@ -125,6 +125,7 @@ def expect_unavailable(cluster, wait_ms):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_hold_environment():
     """A `tenure` inside the command sees the same lease, also from another directory."""
     with Cluster(1) as cluster:

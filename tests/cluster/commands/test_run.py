@@ -135,6 +135,7 @@ def case_run_checks_first():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_run_waits():
     """It makes no cluster by itself. It says so, and only a stop signal ends the wait."""
     with Cluster(1, ready=False) as cluster:
@@ -455,6 +456,7 @@ def case_run_workers():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_run_killed():
     """It sleeps while the command runs. Killed, it leaves no node, command or worker."""
     with stopped_node() as node:

@@ -298,6 +298,7 @@ def case_unread_file_skips_no_refusal():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_unreadable_hint_is_deleted():
     """The node can do without `peers` and `seniority`, and says so if it cannot read them."""
     with Cluster(3, options=OPTIONS) as cluster:

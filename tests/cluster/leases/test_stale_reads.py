@@ -45,6 +45,7 @@ def expect_no_table_shown(node: Node) -> None:
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.parametrize("has_snapshot", [False, True], ids=["log", "snapshot"])
 def case_one_node_starts_alone(has_snapshot: bool) -> None:
     with cluster_with_http(3) as cluster:

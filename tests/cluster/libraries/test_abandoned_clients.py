@@ -155,6 +155,7 @@ async def cancel_shorter_claim(relay: Relay, is_shared: bool) -> None:
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_abandoned_keeper_claim() -> None:
     """Python's keeper renews at once after a cancelled claim of a key that it holds."""
     with relayed(is_remote=True) as relay:

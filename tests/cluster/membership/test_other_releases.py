@@ -120,6 +120,7 @@ def contents(folder):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.parametrize(("what", "set_format"), [("an entry", set_entry_format),
                                                   ("the snapshot", set_snapshot_format)])
 def case_newer_format_is_left_alone(what, set_format):

@@ -78,6 +78,7 @@ def drop_privileges(cluster, node):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_foreign_addresses():
     """An address of another program is refused, although the node has some of its own in use."""
     with Cluster(1, options=SMALL, ready=False) as cluster, contextlib.ExitStack() as stack:
@@ -100,6 +101,7 @@ def case_foreign_addresses():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.silence
 def case_own_addresses():
     """What the node has open is no obstacle, for whichever option it is named next."""
@@ -229,6 +231,7 @@ def case_node_out_of_sight():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_options_against_stored_state():
     """Options that do not suit the node's cluster or credentials are refused as a start does."""
     with Cluster(1, options=SMALL) as cluster, Cluster(3, options=SMALL, tls=False) as plain, \

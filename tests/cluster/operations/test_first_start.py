@@ -32,6 +32,7 @@ def run(command):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_fresh_host():
     """With every default path, and with the sample configuration, a node starts and serves."""
     fresh = [*unshare("--map-root-user", "--mount", "--net"), "/usr/bin/python3", "-c", FRESH_HOST]

@@ -61,6 +61,7 @@ def expect_warning_until_repair(cluster, node, name, words, repair):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.parametrize("port", ["api", "http", "redis"])
 def case_certificate_beside_old_key(port):
     with Cluster(1, ["--voters=1"], ready=False) as cluster:

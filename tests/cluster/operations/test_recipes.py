@@ -201,6 +201,7 @@ def case_recipes_celery():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def case_recipes_election():
     with Network(2) as network, checkout("build/shared", network.on(0)) as first, \

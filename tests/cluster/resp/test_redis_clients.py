@@ -234,6 +234,7 @@ def case_redis_client_errors(rounds):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_manual_redis():
     """The page's tour, and its program that gets a fencing token."""
     if not shutil.which("redis-cli"):

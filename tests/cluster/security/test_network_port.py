@@ -162,6 +162,7 @@ def case_channel_date():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_port_other_cluster():
     """A client refuses a restored cluster that has its token and certificate, until its token file
     changes. Plaintext between the nodes does not matter with a certificate of one's own."""

@@ -58,6 +58,7 @@ def padded(header, length, lines=""):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_http_syntax():
     with Cluster(1, options=HTTP) as cluster:
         address = address_of(cluster.nodes[0])
