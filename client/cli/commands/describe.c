@@ -367,7 +367,9 @@ static void show_queue(const struct tenure_reply *row, uint64_t waiting, struct 
         table_add_number(table, waiting);
         table_add_words(table, used.text);
         table_add_words(table, limit.text);
-        table_add_number(table, reply_number(row, "holders"));
+        /* `holders` counts permits, and so not the lease that locks the key itself. */
+        bool is_locked = reply_number(row, "used") >= TENURE_WHOLE_KEY;
+        table_add_number(table, is_locked ? 1 : reply_number(row, "holders"));
     } else if (array != NULL) {
         json_t *object = json_object();
         for (size_t i = 0; i < row->field_count; i++) {

@@ -44,7 +44,7 @@ def case_describe_stuck():
         shows(cluster, asked, ["k"], "^k: held, 3 waiting",
               rf"holds \S+, pid {holder.process.pid} [^:]*at node{here.node.number}",
               *(rf"waits \S+, pid {each.process.pid} " for each in waiters))
-        shows(cluster, asked, ["--prefix", "k"], r" k 3 all none 0$")
+        shows(cluster, asked, ["--prefix", "k"], r" k 3 all none 1$")
         wait_until(lambda: "3 waiting" in cluster.cli(asked, "describe", "k", "--why")[1], "a pipe")
         for words, count in ((["k"], 3), ([], 2)):
             plain = cluster.cli_json(asked, "describe", *words)[1]
