@@ -17,6 +17,10 @@
  * millisecond to process. */
 #define STEP_LEASES 500u
 
+/* A step ends early once it has folded this many bytes of names that are not ASCII, which takes up
+ * to 4 ms. */
+#define STEP_FOLDED_BYTES 32768u
+
 /* The most requests for leases or namespaces that a search makes to answer one HTTP request. */
 #define STEPS_MAX 64u
 
@@ -99,6 +103,8 @@ static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t 
 static void move_cursor(struct search *search, struct slice last_key, uint32_t count,
                         bool has_more);
 static bool lease_matches(const struct search *search, const struct lease_view *lease);
+static size_t bytes_to_fold(const struct search *search, struct slice name);
+static bool is_ascii(struct slice text);
 static size_t copy_folded(uint8_t *out, size_t size, struct slice text);
 static void search_answer(struct search *search, bool has_more);
 static void search_fail(struct search *search, enum status status);
@@ -367,8 +373,11 @@ static void take_names(struct search *search, const struct proto_reply *reply)
 static void take_leases(struct search *search, const struct proto_reply *reply)
 {
     uint32_t count = 0;
-    while (count < reply->lease_count && json_array_size(search->found) < search->limit) {
+    size_t folded = 0;
+    while (count < reply->lease_count && !is_full(search) && folded < STEP_FOLDED_BYTES) {
         const struct lease_view *lease = &reply->leases[count++];
+        folded += bytes_to_fold(search, lease->key);
+        folded += dashboard_hides_holders(lease->ns) ? 0 : bytes_to_fold(search, lease->owner);
         if (lease_matches(search, lease)) {
             dashboard_json_append(search->found, dashboard_json_lease(lease, reply->clock_ms));
         }
@@ -405,9 +414,11 @@ static void take_queues(struct search *search, const struct proto_reply *reply)
     uint32_t row_count = reply->row_len > 0 ? reply->field_count / reply->row_len : 0;
     struct lease_view names = {.ns = search->asked.op.ns};
     uint32_t count = 0;
-    while (count < row_count && json_array_size(search->found) < search->limit) {
+    size_t folded = 0;
+    while (count < row_count && !is_full(search) && folded < STEP_FOLDED_BYTES) {
         struct listed_queue queue = queue_of_row(reply, count++);
         names.key = queue.key;
+        folded += bytes_to_fold(search, queue.key);
         if ((queue.used > 0 || queue.waiting > 1) && lease_matches(search, &names)) {
             dashboard_json_append(search->found, dashboard_json_queue(names.ns, &queue));
         }
@@ -501,18 +512,30 @@ static bool lease_matches(const struct search *search, const struct lease_view *
     return true;
 }
 
+static size_t bytes_to_fold(const struct search *search, struct slice name)
+{
+    return search->query_len == 0 || is_ascii(name) ? 0 : name.len;
+}
+
+static bool is_ascii(struct slice text)
+{
+    uint8_t bits = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        bits |= text.base[i];
+    }
+    return bits < 0x80;
+}
+
 /* Copies up to `size` bytes of `text` with its case folded, and returns their number. The C library
  * would need a locale for that, which a static program may not find. ASCII needs no allocation. */
 static size_t copy_folded(uint8_t *out, size_t size, struct slice text)
 {
     size_t len = min_u64(text.len, size);
-    bool is_ascii = true;
     for (size_t i = 0; i < len; i++) {
         uint8_t byte = text.base[i];
         out[i] = byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte - 'A' + 'a') : byte;
-        is_ascii = is_ascii && byte < 0x80;
     }
-    if (is_ascii) {
+    if (is_ascii(text)) {
         return len;
     }
     uint8_t *folded = NULL;
