@@ -44,10 +44,11 @@ export function setChildren(element, ...children) {
   }
 }
 
-// A button is changed and not replaced, as is what contains one, so that it keeps the focus.
+// A button is changed and not replaced, as is what contains one, so that it keeps the focus. So is
+// all of the dialog, where a pid must stay selected while the duration beside it changes.
 function update(present, wanted) {
-  const hasButton = present.matches?.("button") || present.querySelector?.("button");
-  if (!hasButton || present.nodeName !== wanted.nodeName) {
+  const stays = present.matches?.("button, dialog *") || present.querySelector?.("button");
+  if (!stays || present.nodeName !== wanted.nodeName) {
     present.replaceWith(wanted);
     return;
   }
