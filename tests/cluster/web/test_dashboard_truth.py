@@ -6,7 +6,7 @@ import socket
 import time
 import urllib.parse
 
-from dashboard_bed import HOUR_MS, get, open_dashboard
+from dashboard_bed import HOUR_MS, cluster_with_http, get, open_dashboard
 from harness import check, wait_until
 from held_commands import WAITS, Held, leave
 
@@ -168,3 +168,64 @@ def case_dashboard_search_ignores_case() -> None:
             query = urllib.parse.urlencode({"q": words})
             browser.open(f"http://127.0.0.1:{node.http_port}/?{query}")
             browser.wait_for_all("td.key", [key])
+
+
+def case_dashboard_dialog_keeps_a_selection() -> None:
+    """A pid can be copied, although the durations beside it change each second."""
+    with open_dashboard() as (browser, _, _, api):
+        api.claim("k", owner="a", ttl_ms=HOUR_MS)
+        browser.wait_for("td.key", "k")
+        browser.click("td.key button")
+        before = browser.wait_for("#lease-why p", f"pid {os.getpid()}")
+        browser.run("getSelection().selectAllChildren("
+                    "document.querySelectorAll('#lease-why bdi')[1])")
+        wait_until(lambda: browser.texts("#lease-why p")[0] != before, "the dialog is refreshed")
+        selected = browser.run("return getSelection().toString()")
+        check(selected == str(os.getpid()), f"the selection is {selected!r}")
+
+
+def case_dashboard_search_among_semaphores_stays_fresh() -> None:
+    with open_dashboard() as (browser, _, node, api):
+        jobs = [f"job-{n}" for n in range(10)]
+        for job in jobs:
+            api.one("acquire", job, owner="a", ttl_ms=HOUR_MS,
+                    **{"!permits": [{"key": f"tenant-{job}", "limit": 4}]})
+        api.claim("tenant-lock", owner="a", ttl_ms=HOUR_MS)
+        browser.open(f"http://127.0.0.1:{node.http_port}/?q=tenant")
+        browser.wait_for_all("td.key button", [*jobs, "tenant-lock"])
+        api.many("release", ["tenant-lock"], owner="a")
+        wait_until(lambda: browser.texts("td.key button") == jobs, "the lease is gone", 8)
+
+
+def case_dashboard_search_folds_few_names_at_once() -> None:
+    """Folding 500 of the longest names would block the node's loop for tens of milliseconds. A
+    request has a bounded number of steps, so shorter steps show in how far it gets."""
+    with cluster_with_http(1, "--voters", "1") as cluster, cluster.nodes[0].api(30) as api:
+        for ns, letters, is_one_request in ("ascii", "aa", True), ("greek", "\u0390", False):
+            keys = [f"{letters * 250}{n:04}" for n in range(3000)]
+            for at in range(0, len(keys), 1000):
+                api.many("claim", keys[at:at + 1000], ns=ns, owner=letters * 127, ttl_ms=HOUR_MS,
+                         deadline_ms=20000)
+            replies, cursor = [], {}
+            while cursor is not None:
+                replies.append(json.loads(
+                    get(cluster.nodes[0], "/api/leases", q="99", namespace=ns, **cursor)[1]))
+                cursor = replies[-1]["next"]
+            found = [lease["key"] for reply in replies for lease in reply["leases"]]
+            check(found == [key for key in keys if "99" in key], f"{len(found)} found in {ns}")
+            check((len(replies) == 1) == is_one_request, f"{len(replies)} requests for {ns}")
+
+
+def case_dashboard_knows_an_exclusive_permit() -> None:
+    with open_dashboard() as (browser, _, _, api):
+        api.one("acquire", "writer", owner="a", ttl_ms=HOUR_MS,
+                **{"!permits": [{"key": "rw", "exclusive": True}]})
+        api.send("acquire", key="rw", owner="b", ttl_ms=HOUR_MS, wait_ms=55_000, deadline_ms=60_000)
+        browser.wait_for_all("#share-rows .tag", ["holds", "waits 1"])
+        browser.click("#share-rows tr:nth-child(2)")
+        browser.wait_for_all("#lease-facts dd", ["default", "locked by an exclusive permit"])
+        browser.press("ESCAPE")
+        api.claim("other", owner="a", ttl_ms=HOUR_MS)
+        browser.wait_for("td.key", "other")
+        browser.press("/", "rw", "ENTER")
+        browser.wait_for_all("td.key button", ["writer"])

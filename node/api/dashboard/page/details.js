@@ -47,11 +47,11 @@ async function refresh() {
     return;
   }
   refreshAt = Date.now() + REFRESH_MS;
-  const { error, lease, holding, why } = reply;
+  const { error, lease, used, holding, why } = reply;
   setText($("lease-error"), error ? `This may no longer be true: ${error.message}.` : "");
   if (!error) {
-    showFacts(lease ? leaseFacts(lease)
-      : { State: holding === "0" ? "free" : `shared, with ${plural(holding, "holder")}` });
+    showFacts(lease ? leaseFacts(lease) : { State: !used ? "locked by an exclusive permit"
+      : holding === "0" ? "free" : `shared, with ${plural(holding, "holder")}` });
     setChildren($("lease-why"), ...whyFacts(why));
   }
 }

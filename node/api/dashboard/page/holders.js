@@ -4,18 +4,22 @@ import { ask, route } from "./common.js";
 
 const SEMAPHORES_MAX = 10; // each takes a request
 const PAGES_MAX = 20; // of the search for them
+const SHARES_MAX = 500; // of one reply, which then costs as much as a page of a search
 
-// Returns the holders as leases without a TTL, the requests that this took, and whether there are
+// Returns the holders as leases without a TTL, the cost of that in requests, and whether there are
 // more holders.
 export async function findHolders({ q, state, owner, namespace }) {
   const semaphores = [];
+  const locked = []; // by a lease, or by an exclusive permit
   let requests = 0;
   let cursor = {};
   for (; cursor && semaphores.length <= SEMAPHORES_MAX && requests < PAGES_MAX; requests++) {
     const reply = await ask(route("api/queues", { q, namespace, ...cursor }));
     semaphores.push(...reply.queues.filter(({ used }) => Number(used) > 0));
+    locked.push(...reply.queues.filter(({ used }) => !used));
     cursor = reply.next;
   }
+  semaphores.push(...locked);
   const holders = [];
   let hasMore = Boolean(cursor) || semaphores.length > SEMAPHORES_MAX;
   for (const { ns, key } of semaphores.slice(0, SEMAPHORES_MAX)) {
@@ -23,7 +27,7 @@ export async function findHolders({ q, state, owner, namespace }) {
     const held = shares.filter((share) => !share.waits);
     holders.push(...held.map((share) => ({ ...share, ns, permit: key, held_ms: share.for_ms })));
     hasMore ||= held.length < Number(holding);
-    requests++;
+    requests += shares.length / SHARES_MAX;
   }
   const passes = (lease) => (!state || lease.state === state) && (!owner || lease.owner === owner);
   return { holders: holders.filter(passes), requests, hasMore };

@@ -168,7 +168,7 @@ async function search() {
     return;
   }
   choosePage(shared.holders ? withHolders(found, shared.holders, start) : found, order);
-  requests += shared.requests ?? 0;
+  requests = Math.max(requests, shared.requests ?? 0);
   const isLong = examined > REFRESHED_LEASES_MAX;
   refreshAt = isLong ? Infinity : Date.now() + REFRESH_MS * requests;
   showResult(shared.hasMore && "some holders of semaphores may be missing", isLong &&
