@@ -155,7 +155,12 @@ def case_channel_date():
         with Client(cluster, f"tenure://127.0.0.1:{listener.getsockname()[1]}"
                              f"?token_file={token_file}&ca_file={certificate}") as client:
             first_ms = int(client.ask("owner", "k", 0, PATIENT_MS))
-            wait_until(lambda: int(client.ask("owner", "k", 0, PATIENT_MS)) > first_ms, "time")
+
+            def reads_later_clock():
+                with cluster.nodes[0].api() as other:  # an idle cluster's clock stops
+                    other.take("other", owner="other", ttl_ms=TTL_MS)
+                return int(client.ask("owner", "k", 0, PATIENT_MS)) > first_ms
+            wait_until(reads_later_clock, "time")
             client.expect("GRANTED", "claim", "k", TTL_MS, PATIENT_MS)
         date_ms = relayed.result()["claim"][0]["channel_ms"]
         check(0 < date_ms <= first_ms, f"the channel has the date {date_ms}, after {first_ms}")
