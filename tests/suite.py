@@ -12,6 +12,7 @@ import tempfile
 import textwrap
 import time
 import traceback
+import zlib
 
 import pytest
 
@@ -20,6 +21,8 @@ from harness import LONG_ELECTION, Skip, leave_on_sigterm
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 CLUSTER_CASES = ROOT / "tests/cluster"
 TIMED = ("silence", "time_bound")  # the markers of cases that need the default `election`
+SHARES = 24
+SHARE_TIME_LIMIT_S = 300  # a case that may take longer would hold up CI
 LABELS = ("pure", "real", "engine")
 PASSED, FAILED, SKIPPED, XFAILED = 76, 1, 77, 78  # not 0, with which a case could leave halfway
 CLEAN_UP_S = 20
@@ -36,6 +39,9 @@ def pytest_addoption(parser):
     parser.addoption("--rounds", default="short", type=count_or_name,
                      help="how long a case runs: quick, short, long or a number")
     parser.addoption("--seed", default=1, type=int, help="of the faults that a case draws")
+    parser.addoption("--share", metavar="COMMIT", type=lambda text: int(text, 16) % SHARES,
+                     help=f"runs only the one of {SHARES} shares of the cluster cases that this "
+                          "hash chooses. Quick cases are in none")
     parser.addoption("--progress", metavar="STEP",
                      help="prints each tenth of the way and each failure at once, to stderr")
 
@@ -95,10 +101,20 @@ def time_limit_of(item):
     return marker.args[0] if marker else 0
 
 
+def share_of(item):
+    """Returns the number of the case's share, or None. It depends on no other case."""
+    if (not item.path.is_relative_to(CLUSTER_CASES) or time_limit_of(item) > SHARE_TIME_LIMIT_S or
+            any(map(item.get_closest_marker, ("quick", "engine", "own_core")))):
+        return None
+    return zlib.crc32(item.nodeid.encode()) % SHARES
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_collection_modifyitems(config, items):
     """Completes the markers before `-m` reads them."""
     choice = config.getoption("rounds")
+    if (share := config.getoption("share")) is not None:
+        items[:] = [item for item in items if share_of(item) == share]
     for item in items:
         if not any(map(item.get_closest_marker, LABELS)):
             item.add_marker("real")

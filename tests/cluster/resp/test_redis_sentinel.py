@@ -68,7 +68,7 @@ def check_last_node(last, other):
 
 
 @pytest.mark.rounds(1, long=5)
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)  # its clients in Go may have to be compiled
 def case_redis_sentinel(rounds):
     """Each node is killed in turn, so every client loses its node while it holds a lock."""
     names = available(CLIENTS)

@@ -53,7 +53,7 @@ class Example:
 def needs(*programs):
     for program in programs:
         if not shutil.which(program):
-            raise Skip(f"{program} is not installed")
+            raise Skip(f"no {program}; `scripts/setup --all` installs it")
 
 
 @contextlib.contextmanager

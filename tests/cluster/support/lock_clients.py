@@ -58,7 +58,7 @@ def go_program(age):
 def need(*programs):
     for program in programs:
         if not shutil.which(program):
-            raise Skip(f"{program} is not installed")
+            raise Skip(f"no {program}; `scripts/setup --all` installs it")
 
 
 @functools.cache

@@ -150,7 +150,7 @@ def current_server():
         if int(version_of(server).split(".")[0]) >= 8:
             return server
     if not shutil.which("micromamba"):
-        leave_out("Redis 8", "there is no micromamba")
+        leave_out("Redis 8", "there is no micromamba, which `scripts/setup --all` uses too")
         return REDIS_SERVER
     create = ["micromamba", "create", "--yes", "--prefix", "./prefix", "--override-channels",
               "--channel", "conda-forge", CURRENT_REDIS]

@@ -83,8 +83,10 @@ class Owner:
 
 def enter_own_network() -> None:
     """Moves this process to a new network namespace, whose packets it may drop."""
-    if not shutil.which("iptables") or ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
-        raise Skip("this needs root and iptables")
+    if not shutil.which("iptables"):
+        raise Skip("no iptables; `scripts/setup --all` installs it")
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
+        raise Skip("needs root, to make a network namespace")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
