@@ -90,6 +90,7 @@ def expect_refused(node, asked):
         node.kill()
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("way", ["token", "plaintext", "bootstrap_expect"])
 def case_emptied_voter_keeps_credentials(way):
     """Only `credentials` is left: the node joins under a new id, once there is a majority."""
@@ -109,6 +110,7 @@ def case_emptied_voter_keeps_credentials(way):
               "it does not log that its id has changed")
 
 
+@pytest.mark.silence
 def case_emptied_voter_control():
     """Nothing is deleted: the node keeps its id, and the key its holder."""
     with three_voters() as cluster:
@@ -121,6 +123,7 @@ def case_emptied_voter_control():
         check(third.status()["node_id"] == old_id, "it has another id")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("left", ["", "owner- raft/owner- member"], ids=["alone", "with_marks"])
 def case_emptied_voter_keeps_identity(left):
     """The node has its id, but neither a term nor a watermark: it refuses to start."""
@@ -131,6 +134,7 @@ def case_emptied_voter_keeps_identity(left):
         expect_refused(emptied, first)
 
 
+@pytest.mark.silence
 def case_emptied_voter_before_its_watermark():
     """raft/ is deleted before the watermark has recorded an entry: the node refuses to start."""
     with three_voters() as cluster:
@@ -142,6 +146,7 @@ def case_emptied_voter_before_its_watermark():
         expect_refused(emptied, first)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("left", ["", "owner- raft/owner- raft/meta"], ids=["alone", "with_term"])
 def case_emptied_voter_made_the_cluster(left):
     """The node that ran `cluster init` keeps its id: it must not bootstrap the cluster again."""
@@ -153,6 +158,7 @@ def case_emptied_voter_made_the_cluster(left):
         expect_refused(first, first)
 
 
+@pytest.mark.silence
 def case_emptied_voter_keeps_its_term():
     """Only the log and the watermark are lost: the node votes for nobody until it is refilled."""
     with three_voters() as cluster:

@@ -123,6 +123,7 @@ def expect_no_renewal(api, asked, number):
                                   f"of a frozen leader: {outcome}")
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 def case_stop_hanging(rounds):
     """A node whose log write hangs ends all the same when it is told to, and says why."""

@@ -18,6 +18,7 @@ def answer_of(node):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 @pytest.mark.rounds(3, quick=1, long=20)
 @pytest.mark.timeout(600)

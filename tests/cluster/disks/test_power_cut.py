@@ -319,6 +319,7 @@ def play_truncation(cluster):
     return run
 
 
+@pytest.mark.silence
 @pytest.mark.rounds(1, long=5)
 @pytest.mark.timeout(180)
 def case_truncation(rounds):

@@ -3,6 +3,8 @@ import socket
 import struct
 import time
 
+import pytest
+
 from harness import Cluster, Node, check, wait_until
 from http_pages import HTTP, expect_page
 from proxy import Proxy
@@ -33,6 +35,7 @@ class ForwardLosingProxy(Proxy):
         self.unsent[end] = data
 
 
+@pytest.mark.silence
 def case_node_that_cannot_write() -> None:
     """After one lost write, and without further calls, the node says so until it can write."""
     with Cluster(options=[*HTTP, "--election", "1s"], tls=False, ready=False) as cluster:

@@ -87,6 +87,7 @@ def keys_of(api):
     return [lease["key"] for lease in api.result("list")["leases"]]
 
 
+@pytest.mark.silence
 def case_cause_taken():
     with Cluster(1) as cluster, holding(cluster, ALL, LONG_MS) as holders, \
             cluster.nodes[0].api() as api:
@@ -108,6 +109,7 @@ def case_cause_purged():
         expect(holders, "purged")
 
 
+@pytest.mark.silence
 def case_cause_expired():
     """Somebody shortens the TTL in the holder's name."""
     kinds = ("c", "hold-limit", *LOCKS)
@@ -145,6 +147,7 @@ def case_cause_paused():
         expect(holders, "paused")
 
 
+@pytest.mark.silence
 def case_cause_blocked_loop():
     """The block ends before the renewer gets a turn, so the release has to find the cause."""
     async def block_loop(node):
@@ -174,6 +177,7 @@ def case_cause_late_renewal():
         raise Skip(f"the lease ended before `hold` ran again: {line}")
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 def case_cause_unreachable(fault):
     with Cluster(1) as cluster, holding(cluster, ALL, SHORT_MS) as holders:
@@ -183,6 +187,7 @@ def case_cause_unreachable(fault):
         expect(holders, "unreachable")
 
 
+@pytest.mark.silence
 def case_cause_restored():
     with Cluster(1) as cluster, holding(cluster, ("hold-limit", *LOCKS), LONG_MS) as holders:
         node, saved = cluster.nodes[0], f"{cluster.folder}/saved"

@@ -184,6 +184,7 @@ def case_keeper_and_hidden_teardown(is_torn_down):
                 keeper.kill()
 
 
+@pytest.mark.silence
 def case_keepers_outlast_outage():
     """The node is down for longer than the TTL. The keepers of C and Python go on with their
     tokens."""

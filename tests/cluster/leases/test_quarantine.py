@@ -78,6 +78,7 @@ def case_restart(is_healed):
         check(owner_at(wrong) == ("alice" if is_healed else "QUARANTINED"), "after the comparison")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 def case_mark_before_snapshot():
     """The disk is slow to create the mark. The node takes its next snapshot only after that."""
@@ -98,6 +99,7 @@ def case_mark_before_snapshot():
         check(os.path.exists(mark(wrong, "quarantined")), "there is no mark")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("is_lent", [True, False])
 def case_lent_vote(is_lent):
@@ -156,6 +158,7 @@ def expect_served_soon(node, what):
     expect_served(node, what)
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("name", ["disputed", "quarantined"])
 def case_restarted_voter_hands_over(name):
@@ -189,6 +192,7 @@ def wait_for_split(cluster, nodes):
     wait_until(lambda: all(is_out(node) for node in nodes), "neither voter serves")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 def case_split_blames_nobody():
     """One voter is down and the leader's table is wrong, which no node can know."""
@@ -223,6 +227,7 @@ def case_restart_in_a_split():
         check(owner_at(wrong) == "QUARANTINED", f"it reads {owner_at(wrong)}")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("is_healed", [True, False])
 def case_both_sides_restart(is_healed):
@@ -243,6 +248,7 @@ def case_both_sides_restart(is_healed):
             check({owner_at(node) for node in cluster.up()} == {"QUARANTINED"}, "a node serves")
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(240)
 def case_split_with_a_voter_far_behind():
     """The third voter needs a snapshot, which nobody sends. Then the steps of disasters.md."""

@@ -66,6 +66,7 @@ def pause_repeatedly(nodes, pause_s, run_s):
         time.sleep(run_s)
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("name", [
     pytest.param(name, marks=[pytest.mark.time_bound] if name == "stale_candidate" else [])
     for name in sick_node.SCENARIOS])
@@ -200,6 +201,7 @@ def case_slow_syncs_handover():
             time.sleep(TROUBLE_S + 5)  # the leader first has to notice that its disk is slow
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("options", [[], ["--tick", "300ms", "--election", "3s"]],
                          ids=["default", "tuned"])
 def case_distant_failover(options):

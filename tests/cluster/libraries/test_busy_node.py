@@ -49,6 +49,7 @@ def throttled(cluster: Cluster) -> Iterator[None]:
         yield
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("port", ["socket", "network"])
 def case_waiters_leave_room(port: str) -> None:
     """More callers wait than the node has connections, and it restarts. All get their turn."""

@@ -17,6 +17,7 @@ IDLE_S = 2.5  # after which a node counts a connection as idle
 LONG = {"owner": "holder", "ttl_ms": 600_000}
 
 
+@pytest.mark.silence
 def case_holders_move_to_ports_full_of_idle_clients():
     with Cluster(3, with_api=True, options=OPTIONS) as cluster, contextlib.ExitStack() as stack:
         token_file, victim = cluster.token_file(), cluster.nodes[2]

@@ -69,6 +69,7 @@ def case_sole_voter_votes_again(voters):
         expect_held(server, "box", token)
 
 
+@pytest.mark.silence
 def case_lender_with_hung_disk_stays_standby():
     """The log is idle when the disk begins to hang, so the lender looks as healthy as ever."""
     with Cluster(2, OPTIONS, ready=False) as cluster:
@@ -131,6 +132,7 @@ def case_lender_returns_late():
         await_voters(cluster, servers)
 
 
+@pytest.mark.silence
 def case_crashed_voter_has_no_claim():
     """Its vote was not lent, so its return moves no vote."""
     with fleet() as (cluster, servers, _):

@@ -307,6 +307,7 @@ def case_wrong_address(rounds):
     return f"no vote in {UNLINKED_S} s, {rounds} times; at its address in {took_s:.1f} s"
 
 
+@pytest.mark.silence
 @pytest.mark.timeout(180)
 def case_quorum_kept():
     """M1: five voters are lost one at a time: whoever is left over never becomes a majority."""

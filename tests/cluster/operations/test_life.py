@@ -107,6 +107,7 @@ def case_stopped(rounds):
 
 
 @pytest.mark.quick
+@pytest.mark.silence
 @pytest.mark.slow
 def case_voters():
     """A cluster made for one voter stays so, whatever its nodes are configured for."""

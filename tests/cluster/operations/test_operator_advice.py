@@ -75,6 +75,7 @@ def case_backup_without_quorum():
         check("4711" in settings, f"the setting is lost: {settings}")
 
 
+@pytest.mark.silence
 def case_room_that_ends_disk_full():
     """The warning stays a little below the room that it names, and ends at it."""
     def leave_free(mib):

@@ -4,6 +4,8 @@ import contextlib
 import socket
 import time
 
+import pytest
+
 from access_bed import (TTL_MS, WRONG_TOKEN, Token, change, denial, grant, http_connection, metric,
                         open_cluster, redis_with, spread, with_token)
 from cuts import set_cut
@@ -14,6 +16,7 @@ from redis_port import Wire, encode
 PATIENT = ("--election", "5s")  # a follower keeps its leader while the link holds frames back
 
 
+@pytest.mark.silence
 def case_fresh_token() -> None:
     """The follower gets the requests first, and the change that allows them afterwards."""
     with open_cluster(3, PATIENT, with_proxies=True) as cluster, contextlib.ExitStack() as stack:
@@ -51,6 +54,7 @@ def case_fresh_token() -> None:
         check(metric(follower, "tenure_access_logins_failed_total") == 0, "a login has failed")
 
 
+@pytest.mark.silence
 def case_wrong_tokens_spare_the_leader() -> str:
     """Clients that send a wrong token and hang up cost the leader a question in 50 ms together."""
     count = 2000

@@ -158,6 +158,7 @@ await assert.rejects(tenure.hold("blocked", block), { cause: "paused" });
 """
 
 
+@pytest.mark.silence
 def case_json_example_node_imported():
     """The program of docs/node.md with a node that is down, and then the errors of each call."""
     needs("node")

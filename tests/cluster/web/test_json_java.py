@@ -16,6 +16,7 @@ def start(cluster, urls, seconds):
                     "TENURE_TOKEN_FILE": cluster.token_file(f"app{seconds}", "lock", "default")})
 
 
+@pytest.mark.silence
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 def case_json_example_java(fault):
     """A holder and a waiter outlast the loss of each node. Then the holder loses its key."""
