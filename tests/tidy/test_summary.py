@@ -68,3 +68,10 @@ def test_a_step_of_the_release_allows_the_same_skips(tmp_path, body, code, print
     done = subprocess.run([SUMMARY.with_name("strict"), "test_step.py"], cwd=tmp_path,
                           capture_output=True, text=True, check=False)
     assert done.returncode == code and printed in done.stdout, done
+
+
+@pytest.mark.parametrize("step, failed", [("share-dev-pytest", 0), ("slow-quick-pytest", 1)])
+def test_only_the_share_of_ci_may_lack_a_program(tmp_path, step, failed):
+    path = tmp_path / f"{step}.xml"
+    path.write_text(JUNIT.format(kind="skip", reason="no haproxy; `scripts/setup --all` has it"))
+    assert last_line(path, "--strict", "ci") == f"0 passed, {failed} failed, {1 - failed} skipped"

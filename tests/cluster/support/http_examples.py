@@ -53,7 +53,8 @@ class Example:
 def needs(*programs):
     for program in programs:
         if not shutil.which(program):
-            raise Skip(f"no {program}; `scripts/setup --all` installs it")
+            cure = "; `scripts/setup --all` installs it" if program in ("javac", "mvn") else ""
+            raise Skip(f"{program} is not installed{cure}")
 
 
 @contextlib.contextmanager
