@@ -65,7 +65,8 @@ def client_between(session):
 @nox.session(python=FOR_FRAMEWORKS, tags=["all"])
 def frameworks(session, is_pinned=True):
     """The manual's recipes, and the client under gevent, eventlet and Nuitka."""
-    pytest(session, FRAMEWORKS, "tests/cluster/operations/test_recipes.py", "-k", "not dev_remote",
+    pytest(session, FRAMEWORKS, "tests/cluster/operations/test_recipes.py",
+           "-k", "not dev_remote and not cron",  # these use no Python
            "tests/python/test_hosted.py", "tests/python/with_nuitka.py", is_pinned=is_pinned)
 
 

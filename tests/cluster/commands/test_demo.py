@@ -47,12 +47,14 @@ def configure(checkout, *options, **environment):
 
 
 @pytest.mark.slow
+@pytest.mark.pure
 def test_the_build_uses_the_compiler_in_cc(tmp_path):
     commands = configure(tmp_path / "tenure", "-DTENURE_TESTS=OFF", CC="clang")
     assert {os.path.basename(words[0]) for words in commands} == {"clang"}
 
 
 @pytest.mark.slow
+@pytest.mark.pure
 def test_a_space_in_the_path_of_the_checkout_splits_no_option_of_the_compiler(tmp_path):
     checkout = tmp_path / "my checkouts"
     words = {word for command in configure(checkout) for word in command}
