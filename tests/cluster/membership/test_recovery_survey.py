@@ -82,6 +82,7 @@ def outdated(tls=True):
 
 
 @pytest.mark.parametrize("tls", [True, False])
+@pytest.mark.silence
 def case_servers_stopped(tls):
     """The servers stop in turn, and their votes move to the sidecars, which go on granting."""
     with Cluster(5, tls=tls) as cluster:

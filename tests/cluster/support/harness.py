@@ -245,6 +245,8 @@ class Node(Endpoint):
 
     def longest_delays(self):
         """What tells a busy machine from a fault, as text. Only a node that runs knows it."""
+        if self.is_paused:
+            return "the case has paused it"
         try:
             with self.api(2.0) as api:
                 fields = api.result("metrics")["fields"]
