@@ -122,6 +122,7 @@ json_t *dashboard_json_queue(struct slice ns, const struct listed_queue *queue)
     set_amount(object, "used", queue->used);
     set_amount(object, "limit", queue->limit);
     dashboard_json_set(object, "waiting", dashboard_json_u64(queue->waiting));
+    dashboard_json_set(object, "holders", dashboard_json_u64(queue->holders));
     return object;
 }
 

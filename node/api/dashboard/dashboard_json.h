@@ -41,6 +41,7 @@ struct listed_queue {
     uint64_t used;
     uint64_t limit;
     uint64_t waiting;
+    uint64_t holders; /* of permits */
 };
 
 /* Returns the row as a JSON object, without `used` or `limit` where it stands for the whole key. */

@@ -445,7 +445,7 @@ static void take_contenders(struct search *search, const struct proto_reply *rep
         if (at < count) {
             queues[at].waiting++;
         } else if (count < count_max) {
-            queues[count++] = (struct listed_queue){names.key, PERMIT_ALL, PERMIT_ALL, 1};
+            queues[count++] = (struct listed_queue){names.key, PERMIT_ALL, PERMIT_ALL, 1, 0};
         }
     }
     for (size_t i = 0; i < count; i++) {
@@ -467,6 +467,8 @@ static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t 
             queue.limit = field->number;
         } else if (slice_equal(field->name, slice_text("waiting"))) {
             queue.waiting = field->number;
+        } else if (slice_equal(field->name, slice_text("holders"))) {
+            queue.holders = field->number;
         }
     }
     return queue;

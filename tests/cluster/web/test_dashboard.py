@@ -147,7 +147,7 @@ def check_queue_routes(node, api):
         return found
 
     with fill_queues(node, api):
-        wanted = [("default", "slots", "4", "4", "1"), ("other", MARKUP, "1")]
+        wanted = [("default", "slots", "4", "4", "1", "2"), ("other", MARKUP, "1", "0")]
         wait_until(lambda: queues(limit=1) == wanted, "both queues are listed")
         check(queues(q="OTHER script") == wanted[1:], "a search for a queue")
         seen = json.loads(get(node, "/api/shares", ns="default", key="slots")[1])

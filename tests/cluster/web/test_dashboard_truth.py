@@ -229,3 +229,18 @@ def case_dashboard_knows_an_exclusive_permit() -> None:
         browser.wait_for("td.key", "other")
         browser.press("/", "rw", "ENTER")
         browser.wait_for_all("td.key button", ["writer"])
+
+
+def case_dashboard_takes_no_lock_for_a_semaphore() -> None:
+    """A search reads the holders of only ten semaphores, so contended locks must not count."""
+    with open_dashboard() as (browser, _, _, api):
+        locks = [f"rw-a{n:02}" for n in range(11)]
+        api.many("claim", [*locks, "other"], owner="a", ttl_ms=HOUR_MS)
+        api.one("acquire", "writer", owner="a", ttl_ms=HOUR_MS,
+                **{"!permits": [{"key": "rw-z", "exclusive": True}]})
+        for key in locks:
+            api.send("acquire", key=key, owner="b", ttl_ms=HOUR_MS, wait_ms=55_000,
+                     deadline_ms=60_000)
+        browser.wait_for("td.key", "other")
+        browser.press("/", "rw", "ENTER")
+        browser.wait_for_all("td.key button", [*locks, "writer"])

@@ -10,16 +10,13 @@ const SHARES_MAX = 500; // of one reply, which then costs as much as a page of a
 // more holders.
 export async function findHolders({ q, state, owner, namespace }) {
   const semaphores = [];
-  const locked = []; // by a lease, or by an exclusive permit
   let requests = 0;
   let cursor = {};
   for (; cursor && semaphores.length <= SEMAPHORES_MAX && requests < PAGES_MAX; requests++) {
     const reply = await ask(route("api/queues", { q, namespace, ...cursor }));
-    semaphores.push(...reply.queues.filter(({ used }) => Number(used) > 0));
-    locked.push(...reply.queues.filter(({ used }) => !used));
+    semaphores.push(...reply.queues.filter((queue) => Number(queue.holders) > 0));
     cursor = reply.next;
   }
-  semaphores.push(...locked);
   const holders = [];
   let hasMore = Boolean(cursor) || semaphores.length > SEMAPHORES_MAX;
   for (const { ns, key } of semaphores.slice(0, SEMAPHORES_MAX)) {
