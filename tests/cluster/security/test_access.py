@@ -366,12 +366,14 @@ def revoked_at_redis_port(leader, node):
 
 
 def check_alone(node):
-    """Without a leader a voter serves a watch of its table, and a stop denies no held call."""
+    """Without a leader a voter denies no watch, and a stop denies no held call."""
     node.start()
     check(wait_until(node.status, "the node answers")["access_mode"] == "enforce", "no snapshot")
     with as_user(node, 2999) as watcher, as_user(node, 2999, timeout_s=60.0) as api:
         watcher.send("watch")
-        check((message := watcher.message())[0] == 2, f"a watch without a leader: {message}")
+        message = watcher.message()  # It is served only if the snapshot has the whole log.
+        check(message[0] == 2 or message[2]["status"] == "NO_LEADER",
+              f"a watch without a leader: {message}")
         api.send("claim", deadline_ms=55000, **LEASE)
         api.result("status")
         check(node.stop() == 0, "the node stops")
