@@ -125,12 +125,14 @@ func TestCrowdWaitsInOrder(t *testing.T) {
 			done.Add(1)
 			go func(group int) {
 				defer done.Done()
-				c.Do(ctx, key, none, func(context.Context, uint64) error {
+				if err := c.Do(ctx, key, none, func(context.Context, uint64) error {
 					mu.Lock()
 					defer mu.Unlock()
 					entered = append(entered, group)
 					return nil
-				})
+				}); err != nil {
+					t.Errorf("a waiter of group %d: %v", group, err)
+				}
 			}(group)
 		}
 		shared.awaitWaiting(t, key, (group+1)*size)

@@ -89,6 +89,7 @@ def case_go_client_in_outages(race: str) -> str:
     return go_test(CLIENT, race, "-run=TestOutage", "-parallel=4")
 
 
+@pytest.mark.own_core
 @pytest.mark.timeout(600)
 def case_go_crowd(race):
     return go_test(CLIENT, race, "-run=TestCrowd")
