@@ -48,6 +48,7 @@ def case_state_machine():
     play(interfaces.StateMachine(interfaces.driver_path()))
 
 
+@pytest.mark.timeout(400)
 @pytest.mark.parametrize("kind", ["api", "port", "http", "cli"])
 def case_contract(kind):
     # Three voters, two standbys and a spare.
