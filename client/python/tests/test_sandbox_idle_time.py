@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from sandbox_bed import ID, PAIR, async_face, warm
+from sandbox_bed import ID, PAIR, async_face, until, warm
 
 IDLE_MS = 1000
 
@@ -29,7 +29,7 @@ async def test_a_long_turn_elsewhere_counts_as_use(bed):
     await asyncio.sleep(0.7 * IDLE_MS / 1000)
     await owner.reconcile()
     await owner.reap()
-    assert ID not in bed.backend.instances
+    await until(lambda: ID not in bed.backend.instances)  # its timer may have begun the stop
 
 
 @async_face
