@@ -66,7 +66,7 @@ def client_between(session):
 def frameworks(session, is_pinned=True):
     """The manual's recipes, and the client under gevent, eventlet and Nuitka."""
     pytest(session, FRAMEWORKS, "tests/cluster/operations/test_recipes.py",
-           "-k", "not dev_remote and not cron",  # these use no Python
+           "-k", "not dev_remote and not cron",  # the cron recipes use no Python
            "tests/python/test_hosted.py", "tests/python/with_nuitka.py", is_pinned=is_pinned)
 
 
