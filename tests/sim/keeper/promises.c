@@ -224,6 +224,11 @@ void promises_on_renewed(struct promises *promises, const struct write *write)
     enum outcome_kind kind = write->answer.outcome.kind;
     uint64_t ttl_ms = write->ask.ttl_ms;
     known->retry_ms = promises->history->now_ms + ttl_ms / RETRY_PARTS;
+    /* Our own acquire may have drawn the newer token. Until it ends, a repeat is STALE again. */
+    const struct lease_set_entry *entry = entry_of(promises, key);
+    if (kind == OUTCOME_KIND_STALE && entry != NULL && entry->acquires > 0) {
+        known->renewal_ms = max_u64(known->renewal_ms, known->retry_ms);
+    }
     if (kind == OUTCOME_KIND_UNKNOWN || kind == OUTCOME_KIND_UNAVAILABLE) {
         require_jeopardy(promises, key);
         known->renewal_ms = max_u64(known->renewal_ms, known->retry_ms);
@@ -283,6 +288,10 @@ static void check_key(struct promises *promises, unsigned key, bool all_sleep)
             "a lease nears its deadline without a warning");
     REQUIRE(!threads_sleep(THREAD_KIND_RENEWER) || now_ms < known->renewal_ms,
             "the renewer sleeps through a renewal");
+    uint64_t half_ns = held_lease_extended_ns(&entry->lease) + ms_to_ns(entry->lease.ttl_ms) / 2;
+    REQUIRE(!threads_sleep(THREAD_KIND_RENEWER) || now_ms < known->retry_ms ||
+                ms_to_ns(now_ms) <= half_ns,
+            "the renewer sleeps, though half of the lease is used up");
     REQUIRE(!all_sleep || now_ms < known->retry_ms ||
                 service_grants(promises->service, key, &end_ms),
             "the keeper ignores that its lease has ended");
