@@ -17,6 +17,7 @@ import sys
 import tempfile
 
 from harness import Skip, check, leave_out
+from http_examples import needs
 from redis_port import Error, install
 
 FOLDER = pathlib.Path(__file__).resolve().with_name("redis_clients")
@@ -55,13 +56,6 @@ def go_program(age):
     return program
 
 
-def need(*programs):
-    for program in programs:
-        if not shutil.which(program):
-            cure = "; `scripts/setup --all` installs it" if program in ("javac", "mvn") else ""
-            raise Skip(f"{program} is not installed{cure}")
-
-
 @functools.cache
 def python_with_libraries():
     if not importlib.util.find_spec("ensurepip"):
@@ -74,7 +68,7 @@ def python_with_libraries():
 @functools.cache
 def node_folder():
     """Node.js looks for modules beside the program, so the driver is copied there."""
-    need("node", "npm")
+    needs("node", "npm")
     if int(subprocess.check_output(["node", "-p", "parseInt(process.versions.node)"])) < 20:
         raise Skip("ioredis and node-redis need Node.js 20 or later")
     return install("node", ([FOLDER / "package.json", FOLDER / "package-lock.json"],
@@ -84,7 +78,7 @@ def node_folder():
 
 @functools.cache
 def java_with_libraries():
-    need("mvn", "javac")
+    needs("mvn", "javac")
     fetch = ["mvn", "--batch-mode", "--quiet", "-Dmdep.outputFile=classpath",
              "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"]
     # The jars' manifests and annotations name what is not there, hence the two exceptions.
