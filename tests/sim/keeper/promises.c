@@ -224,9 +224,10 @@ void promises_on_renewed(struct promises *promises, const struct write *write)
     enum outcome_kind kind = write->answer.outcome.kind;
     uint64_t ttl_ms = write->ask.ttl_ms;
     known->retry_ms = promises->history->now_ms + ttl_ms / RETRY_PARTS;
-    /* Our own acquire may have drawn the newer token. Until it ends, a repeat is STALE again. */
+    /* Our own acquire may have drawn the newer token. Until that is known, a repeat is futile. */
     const struct lease_set_entry *entry = entry_of(promises, key);
-    if (kind == OUTCOME_KIND_STALE && entry != NULL && entry->acquires > 0) {
+    if (kind == OUTCOME_KIND_STALE && entry != NULL && entry->acquires > 0 &&
+        write->answer.outcome.holder.token > entry->token) {
         known->renewal_ms = max_u64(known->renewal_ms, known->retry_ms);
     }
     if (kind == OUTCOME_KIND_UNKNOWN || kind == OUTCOME_KIND_UNAVAILABLE) {
