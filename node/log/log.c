@@ -22,7 +22,7 @@
 #include "node/os/json_text.h"
 
 #define LOG_SLOTS    128u
-#define LOG_LINE_END "...\n"
+#define LOG_LINE_END " ...\n"
 #define LOG_JSON_END ",\"truncated\":true}\n"
 
 struct slot {
@@ -93,7 +93,7 @@ void log_format(const struct log_line *line, struct buf *out)
         }
     }
     buf_append(out, text.base, text.len);
-    append_text(out, buf_overflown(&text) ? " " LOG_LINE_END : "\n");
+    append_text(out, buf_overflown(&text) ? LOG_LINE_END : "\n");
     buf_deinit(&text);
 }
 
@@ -127,7 +127,7 @@ struct log *log_create(const struct log_config *config)
 {
     struct log *log = xcalloc(1, sizeof *log);
     log->config = *config;
-    buf_init(&log->line, LOG_LINE_LEN_MAX + 1);
+    buf_init(&log->line, LOG_LINE_LEN_MAX);
     struct stat about;
     if (config->sink == NULL && fstat(STDERR_FILENO, &about) == 0 && S_ISREG(about.st_mode)) {
         log->file = line_writer_create(on_file_lines, NULL);

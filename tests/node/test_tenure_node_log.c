@@ -9,6 +9,7 @@
 #include <sys/epoll.h>
 #include <unistd.h>
 
+#include "fsm/base/rng.h"
 #include "fsm/base/units.h"
 #include "node/host_log.h"
 #include "tests/node/host_bed.h"
@@ -178,6 +179,76 @@ UNIT_WITH(test_tenure_node_log__lines_beyond_the_queue_are_counted, setup, teard
     assert_true(host_log_destroy(host_log));
     assert_in_range(stats.dropped, 1, stats.lines - MIB / 128);
     assert_int_equal(bed.ended_count, stats.lines - stats.dropped);
+}
+
+#define FIELD_COUNT_MAX 16u
+#define VALUE_LEN_MAX   (2 * LOG_VALUE_LEN_MAX)
+
+struct line_audit {
+    enum log_format format;
+    unsigned count;
+    unsigned bad_count;
+    size_t len_max;
+};
+
+static void on_audited_line(void *ctx, enum tenure_log_level level, const char *line)
+{
+    struct line_audit *audit = ctx;
+    (void)level;
+    size_t len = strlen(line);
+    bool is_good = audit->format == LOG_FORMAT_TEXT || line[len - 1] == '}';
+    for (size_t i = 0; i < len; i++) {
+        is_good = is_good && line[i] >= ' ' && line[i] <= '~';
+    }
+    audit->count++;
+    audit->bad_count += is_good ? 0 : 1;
+    audit->len_max = max_u64(audit->len_max, len);
+}
+
+/* Logs `plain_len` letters, which need no escapes, and then fields of random bytes. */
+static void log_random_fields(struct log *log, struct rng *rng, size_t plain_len)
+{
+    uint8_t values[FIELD_COUNT_MAX][VALUE_LEN_MAX];
+    struct log_field fields[FIELD_COUNT_MAX];
+    unsigned count = 0;
+    for (size_t left = plain_len; left > 0; count++) {
+        size_t len = min_u64(left, LOG_VALUE_LEN_MAX);
+        memset(values[count], 'x', len);
+        fields[count] = log_bytes("plain", slice_from(values[count], len));
+        left -= len;
+    }
+    for (; count < FIELD_COUNT_MAX; count++) {
+        size_t len = rng_below(rng, VALUE_LEN_MAX + 1);
+        for (size_t i = 0; i < len; i++) {
+            values[count][i] = (uint8_t)rng_next(rng);
+        }
+        fields[count] = rng_chance(rng, 200) ? log_u64("number", rng_next(rng))
+                                             : log_bytes("random", slice_from(values[count], len));
+    }
+    log_write_unlimited(log, "random", fields, count);
+}
+
+UNIT(test_tenure_node_log__a_line_of_any_length_reaches_the_host)
+{
+    struct rng rng;
+    rng_init(&rng, 1);
+    for (enum log_format format = LOG_FORMAT_TEXT; format <= LOG_FORMAT_JSON; format++) {
+        struct line_audit audit = {.format = format};
+        const struct tenure_node_options options = {.ctx = &audit, .on_log = on_audited_line};
+        struct host_log *host_log = NULL;
+        assert_true(host_log_create(&options, &host_log));
+        struct log *log = log_create(&(struct log_config){
+            .level = LOG_LEVEL_INFO, .format = format, .sink = on_line, .ctx = host_log});
+        for (size_t plain_len = 0; plain_len <= LOG_LINE_LEN_MAX; plain_len++) {
+            log_random_fields(log, &rng, plain_len);
+            host_log_flush(host_log);
+        }
+        log_destroy(log);
+        assert_true(host_log_destroy(host_log));
+        assert_int_equal(audit.count, LOG_LINE_LEN_MAX + 1);
+        assert_int_equal(audit.bad_count, 0);
+        assert_int_equal(audit.len_max, LOG_LINE_LEN_MAX - 1); /* the host gets no newline */
+    }
 }
 
 UNIT_WITH(test_tenure_node_log__a_node_whose_thread_is_stuck_is_not_ready, setup, teardown)
