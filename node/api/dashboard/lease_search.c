@@ -30,6 +30,9 @@
 #define STEP_MS_MAX   2000u
 #define QUERY_LEN_MAX KEY_LEN_MAX
 
+/* Each word costs one scan of every name that a step has fetched. */
+#define QUERY_WORDS_MAX 16u
+
 /* Case folding makes a string at most this many times as long, as it does U+0390. */
 #define FOLD_GROWTH ((size_t)3)
 
@@ -86,6 +89,7 @@ struct search {
 };
 
 static const char *read_query(struct search *search, const struct http_request *request);
+static unsigned count_words(struct slice query);
 static const char *read_cursor(struct search *search, const struct http_request *request);
 static void on_step(void *ctx, uint64_t now_ns);
 static void enter_namespace(struct search *search, const struct name *name);
@@ -162,6 +166,9 @@ static const char *read_query(struct search *search, const struct http_request *
             return "the query must be at most 512 bytes";
         }
         search->query_len = copy_folded(search->query, sizeof search->query, value);
+        if (count_words(slice_from(search->query, search->query_len)) > QUERY_WORDS_MAX) {
+            return "the query must have at most 16 words";
+        }
     }
     if (http_query(request, "state", &value) && !lease_state_of(value, &search->state)) {
         return "state must be own or del";
@@ -184,6 +191,17 @@ static const char *read_query(struct search *search, const struct http_request *
         search->limit = (uint32_t)limit;
     }
     return NULL;
+}
+
+static unsigned count_words(struct slice query)
+{
+    unsigned count = 0;
+    for (size_t i = 0; i < query.len; i++) {
+        if (query.base[i] != ' ' && (i == 0 || query.base[i - 1] == ' ')) {
+            count++;
+        }
+    }
+    return count;
 }
 
 static const char *read_cursor(struct search *search, const struct http_request *request)

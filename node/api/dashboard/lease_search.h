@@ -5,7 +5,7 @@
  * search scans the table: one page of `list` per loop turn, and a bounded number of pages per
  * request. The reply says where the next request should continue.
  *
- *   q          the words; absent: every lease
+ *   q          the words, at most 16; absent: every lease
  *   state      own or del; absent: both
  *   owner      only the leases of exactly this owner
  *   namespace  only those of this namespace

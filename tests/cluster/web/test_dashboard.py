@@ -165,6 +165,10 @@ def check_refusals(node):
                   {"owner": "o" * 256}, {"owner": ""}, {"namespace": "A"}):
         status, body = get(node, "/api/leases", **query)
         check(status == 400, f"{query}: {status} {body}")
+    for path in ("/api/leases", "/api/queues"):
+        check(get(node, path, q="  ü " * 16)[0] == 200, f"{path} refuses 16 words")
+        status, body = get(node, path, q="ü " * 17)
+        check(status == 400 and "at most 16 words" in body, f"17 words: {status} {body}")
     check(names_of(node, q=b"\xff\x00" * 256) == [], "a query that is no text")
     for path in ("/", "/app.js", "/api/overview", "/api/leases", "/api/events", "/api/history",
                  "/api/owners", "/api/namespaces"):
