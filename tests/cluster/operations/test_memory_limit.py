@@ -18,6 +18,10 @@ LAYOUTS = {
     "v1_container": ("4:memory:/docker/id\n0::/", f"memory/{V1}", {}),
     "v1_nested": ("5:cpu:/\n4:memory:/docker/id/a/b\n0::/", f"memory/a/{V1}",
                   {f"memory/{V1}": 4000 * MIB, f"memory/a/b/{V1}": 2 ** 63 - 4096}),
+    "v1_joint": ("4:cpu,memory:/\n0::/", f"memory/{V1}", {}),
+    "v1_joint_mount": ("5:name=memory:/b\n4:cpu,memory,pids:/a\n0::/", f"memory,pids,cpu/a/{V1}",
+                       {f"memory,pids,cpu/{V1}": 4000 * MIB, f"memory,pids,cpu/b/{V1}": MIB}),
+    "v1_one_mount": ("1:memory,cpu:/a", f"a/{V1}", {V1: 4000 * MIB}),
 }
 
 
