@@ -184,7 +184,9 @@ static enum status read_snapshot_meta(struct check *check, const char *name)
     return status;
 }
 
-static enum status read_snapshot_data(struct check *check, const char *name, bool newest)
+/* Sets *out_is_foreign if the snapshot is sound, but belongs in another directory. */
+static enum status read_snapshot_data(struct check *check, const char *name, bool newest,
+                                      bool *out_is_foreign)
 {
     const struct fsck_options *options = check->options;
     struct content content;
@@ -200,15 +202,26 @@ static enum status read_snapshot_data(struct check *check, const char *name, boo
         status = newest || options->verify_old_snapshot == NULL
                      ? options->verify_snapshot(options->ctx, bytes, &why)
                      : options->verify_old_snapshot(options->ctx, bytes, &why);
+        *out_is_foreign = status == STATUS_INVALID;
         status = check_verified(check, name, 0, status, &why);
     }
     free(content.base);
     return status;
 }
 
+/* Plans to remove both files of an older snapshot, whose damage check->detail describes. */
+static void plan_damaged_removal(struct check *check, const char *data, const char *meta)
+{
+    struct disk_detail why;
+    disk_say(&why, "this older snapshot is damaged, and the newest does not need it (%.256s)",
+             check->detail->text);
+    check_plan_unlink(check, meta, "its snapshot is damaged")->harmless = true;
+    check_plan_unlink(check, data, why.text)->harmless = true;
+}
+
 /* Verifies all snapshots. One that lacks its data or its .meta file was being written or removed
  * when the process died, and is scheduled for removal. Only the newest is ever loaded, so an older
- * one that can't be read is skipped. */
+ * one that can't be read is skipped, and a damaged one is removed. */
 static enum status read_snapshots(struct check *check)
 {
     size_t newest = 0;
@@ -225,11 +238,15 @@ static enum status read_snapshots(struct check *check)
                 ->harmless = true;
             continue;
         }
+        bool is_foreign = false;
         enum status status = read_snapshot_meta(check, meta);
         if (status == STATUS_OK) {
-            status = read_snapshot_data(check, file->name, idx == newest);
+            status = read_snapshot_data(check, file->name, idx == newest, &is_foreign);
         }
-        if (status == STATUS_IO && idx != newest) {
+        if (status != STATUS_OK && idx != newest && !is_foreign) {
+            if (status == STATUS_CORRUPT || status == STATUS_INCOMPATIBLE) {
+                plan_damaged_removal(check, file->name, meta);
+            }
             continue;
         }
         if (status != STATUS_OK) {

@@ -10,7 +10,7 @@
  *     look the same, so the owner is notified first (`before_loss`).
  *   - A *leftover* of interrupted work (a temporary file, one of a snapshot's two files, an
  *     unfinished truncation or installation, a segment that was being closed) is completed, undone
- *     or removed.
+ *     or removed. So is a damaged snapshot that a newer one has replaced.
  *   - Anything else is corruption, or was written by another version. The start is refused, and the
  *     directory is not changed.
  *
@@ -47,7 +47,9 @@ struct fsck_options {
     enum status (*verify_entry)(void *ctx, struct slice bytes, struct disk_detail *out_why);
     enum status (*verify_snapshot)(void *ctx, struct slice bytes, struct disk_detail *out_why);
     /* If not NULL, replaces verify_snapshot for all but the newest snapshot, which is the only one
-     * that libraft loads. */
+     * that libraft loads. It returns STATUS_INVALID for a sound snapshot that belongs in another
+     * directory, which refuses the start. Any other failure is damage, even an unknown format
+     * version, since the versions of a node's snapshots only grow. */
     enum status (*verify_old_snapshot)(void *ctx, struct slice bytes, struct disk_detail *out_why);
     /* Logs one line about a file that was resized or removed. May be NULL. */
     void (*on_report)(void *ctx, const char *line);

@@ -10,7 +10,7 @@ from api import ApiError
 from harness import Cluster, check, wait_until
 from log_damage import flip
 from node_reports import metric
-from snapshot_files import TTL_MS, expect_warning, snapshots_of, write_entries
+from snapshot_files import TTL_MS, expect_warning, log_of, snapshots_of, write_entries
 
 OPTIONS = ["--reserve", "1MiB", "--snapshot-entries", "300"]
 PAST_TRAILING = 700  # entries after which the log of before is gone
@@ -40,6 +40,27 @@ SNAPSHOT_DAMAGES = {
     "a flipped bit in the version": lambda path: flip(path, 5, 1),
     ".meta emptied": lambda path: os.truncate(f"{path}.meta", 0),
 }
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("what", [what for what in SNAPSHOT_DAMAGES if "removed" not in what])
+def case_damaged_older_snapshot(what):
+    """The node starts from the newer snapshot, removes the older one, and says so."""
+    with Cluster(1, options=["--snapshot-entries", "16", "--reserve", "1MiB"]) as cluster:
+        node = cluster.leader()
+        write_entries(node, 50)
+        wait_until(lambda: len(snapshots_of(node)) >= 2, "two snapshots")
+        check(node.stop() == 0, "stops")
+        older = snapshots_of(node)[-2]
+        SNAPSHOT_DAMAGES[what](older)
+        node.start()
+        wait_until(lambda: node.process.poll() is not None or node.is_ready(), "it starts or ends")
+        check(node.process.poll() is None, f"it has ended: {node.tail(1)}")
+        said = f"removed {os.path.basename(older)}: this older snapshot is damaged"
+        check(said in log_of(node), log_of(node))
+        check(not glob.glob(f"{older}*"), "the damaged snapshot is still there")
+        with node.api() as api:
+            check(api.result("count")["count"] == 50, "leases are lost")
 
 
 @pytest.mark.rounds(2, long=8)

@@ -78,6 +78,33 @@ UNIT_WITH(test_fsck__damaged_snapshot_stops_the_node, bed_set_up, bed_tear_down)
     bed_expect_refused(bed, STATUS_CORRUPT, "snapshot-2-25-1234: offset 0: empty");
 }
 
+static enum status verify_as_foreign(void *ctx, struct slice bytes, struct disk_detail *out_why)
+{
+    (void)ctx;
+    (void)bytes;
+    *out_why = (struct disk_detail){"of another cluster"};
+    return STATUS_INVALID;
+}
+
+UNIT_WITH(test_fsck__damaged_older_snapshot_is_removed, bed_set_up, bed_tear_down)
+{
+    struct check_bed *bed = *state;
+    raft_files_metadata(&bed->files, 2, 3);
+    raft_files_snapshot(&bed->files, 2, 20, true, true);
+    raft_files_snapshot(&bed->files, 2, 25, true, true);
+    bed->options.verify_old_snapshot = verify_as_foreign;
+    bed_expect_refused(bed, STATUS_CORRUPT, "snapshot-2-20-1234: offset 0: of another cluster");
+    bed->options.verify_old_snapshot = NULL;
+
+    raft_files_flip(&bed->files, "snapshot-2-20-1234", 3);
+    raft_files_flip(&bed->files, "snapshot-2-25-1234", 3);
+    bed_expect_refused(bed, STATUS_CORRUPT, "snapshot-2-25-1234: offset 0: not a snapshot");
+    raft_files_flip(&bed->files, "snapshot-2-25-1234", 3);
+    bed_expect_sound(bed, 0, 25);
+    assert_false(raft_files_exist(&bed->files, "snapshot-2-20-1234"));
+    assert_false(raft_files_exist(&bed->files, "snapshot-2-20-1234.meta"));
+}
+
 UNIT_WITH(test_fsck__overlapping_segments_stop_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
