@@ -295,11 +295,6 @@ void admission_on_admit(struct admission *admission, uint64_t peer_id, struct sl
     if (frame_admit_decode(payload, &admit) != STATUS_OK || admit.node_id != peer_id) {
         return;
     }
-    /* The request may overtake the gossip table that shows its sender's release. It is repeated. */
-    const struct peer *peer = peer_table_find(admission->peers, peer_id);
-    if (peer != NULL && !peer->is_supported) {
-        return;
-    }
     /* A link outlives a CA rotation. A node that missed one could never link again as a member, so
      * it loses its link here, and learns the reason from its next handshake. */
     if (!links_verify_peer(admission->context->links, peer_id)) {

@@ -1,13 +1,11 @@
-/* UTF-16 is decoded here because iconv(3) loads it from a module, which small images lack. UTF-16
- * is what `tenure cluster invite > FILE` leaves in Windows PowerShell. */
+/* Trims and unquotes secrets, and finds join tokens in text by their prefix or their looks. */
 #include "node/config/config_text.h"
 
 #include <string.h>
 
+#include "client/config/config_file.h"
 #include "node/config/config.h"
 
-#define BYTE_ORDER_MARK 0xfeffu
-#define BOM_UTF8        "\xef\xbb\xbf"
 #define TOKEN_START_LEN (sizeof CONFIG_TOKEN_START - 1)
 
 /* The number of characters in a join token between its prefix and its secret part. */
@@ -21,37 +19,8 @@
 
 _Static_assert(sizeof HIDDEN <= PIECE_LEN_MIN, "a message never grows");
 
-static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at);
-static void append_utf8(uint32_t code, struct buf *out);
 static size_t word_len(struct slice text);
 static bool looks_random(struct slice word);
-
-void config_text_decode(struct slice file, struct buf *out)
-{
-    /* Without a byte order mark, the first character shows the encoding: it is ASCII in every file
-     * that we read. */
-    bool even = file.len >= 2 && file.len % 2 == 0;
-    bool big = slice_starts_with(file, slice_text("\xfe\xff")) ||
-               (even && file.base[0] == 0 && file.base[1] != 0);
-    bool wide = big || slice_starts_with(file, slice_text("\xff\xfe")) ||
-                (even && file.base[0] != 0 && file.base[1] == 0);
-    size_t at = slice_starts_with(file, slice_text(BOM_UTF8)) ? sizeof BOM_UTF8 - 1 : 0;
-    uint32_t previous = 0;
-    while (at < file.len) {
-        uint32_t code = wide ? next_utf16(file, big, &at) : file.base[at++];
-        bool skipped = (code == '\n' && previous == '\r') || (code == BYTE_ORDER_MARK && at == 2) ||
-                       (code == 0x1a && at == file.len); /* DOS's end-of-file mark */
-        previous = code;
-        if (skipped) {
-            continue;
-        }
-        if (wide && code >= 0x80) {
-            append_utf8(code, out);
-        } else {
-            buf_append_u8(out, code == '\r' ? '\n' : (uint8_t)code);
-        }
-    }
-}
 
 struct slice config_text_trim(struct slice text)
 {
@@ -98,7 +67,7 @@ void config_secret_init(struct config_secret *secret, struct slice file)
     buf_init(&secret->text, 2 * file.len + 1);
     /* Reserve the full size, since a growing buffer would leave copies of the secret behind. */
     CHECK(buf_reserve(&secret->text, secret->text.len_max) != NULL);
-    config_text_decode(file, &secret->text);
+    config_file_decode(file, &secret->text);
     secret->quoted = config_text_trim(buf_slice(&secret->text));
     secret->value = config_text_unquote(secret->quoted);
 }
@@ -146,37 +115,6 @@ void config_text_redact(char *message)
         memmove(at + len, at + word.len, strlen(at + word.len) + 1);
         memcpy(at, HIDDEN, len);
         at += len;
-    }
-}
-
-static uint32_t next_utf16(struct slice file, bool big_endian, size_t *at)
-{
-    uint32_t high = 0; /* a high surrogate that waits for its low one */
-    while (*at + 2 <= file.len) {
-        const uint8_t *bytes = file.base + *at;
-        uint32_t unit = (uint32_t)bytes[big_endian ? 0 : 1] << 8 | bytes[big_endian ? 1 : 0];
-        bool low = unit >= 0xdc00 && unit <= 0xdfff;
-        *at += 2;
-        if (high != 0) {
-            return low ? 0x10000 + ((high - 0xd800) << 10) + (unit - 0xdc00) : 0;
-        }
-        if (unit < 0xd800 || unit > 0xdbff) {
-            return low ? 0 : unit;
-        }
-        high = unit;
-    }
-    *at = file.len;
-    return 0;
-}
-
-/* Appends the UTF-8 encoding of a code point, which must be at least U+0080. */
-static void append_utf8(uint32_t code, struct buf *out)
-{
-    static const uint8_t leads[] = {0, 0xc0, 0xe0, 0xf0};
-    unsigned more = code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
-    buf_append_u8(out, (uint8_t)(leads[more] | code >> (6 * more)));
-    while (more-- > 0) {
-        buf_append_u8(out, (uint8_t)(0x80 | (code >> (6 * more) & 0x3f)));
     }
 }
 

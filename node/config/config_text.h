@@ -6,12 +6,6 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 
-/* Converts the contents of a text file to UTF-8 with LF line ends, and appends the result, at most
- * 2 * file.len bytes, to `out`. The file is UTF-8 or UTF-16, with or without a byte order mark, and
- * its lines end in LF, CR LF or CR. A broken UTF-16 sequence becomes a NUL, so that the caller
- * rejects the result. */
-void config_text_decode(struct slice file, struct buf *out);
-
 /* Returns `text` without the white space around it, including no-break and zero-width spaces. The
  * bootstrap secret is trimmed this way before a key is derived from it (formation.c). So the set of
  * spaces must never change, or nodes of different versions could derive different keys. */
@@ -30,7 +24,7 @@ struct config_secret {
 };
 
 /* Decodes the contents of a file that holds a secret. Accepts every encoding that
- * config_text_decode() accepts. */
+ * config_file_decode() accepts. */
 void config_secret_init(struct config_secret *secret, struct slice file);
 
 /* Overwrites the secret with zeros and frees it. */

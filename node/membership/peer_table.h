@@ -45,8 +45,6 @@ struct peer {
     /* The peer's wall clock, in seconds, at the moment when this node's monotonic clock read 0.
      * Adding the monotonic time gives the peer's wall clock now. 0: unknown. */
     uint64_t wall_at_0_s;
-    /* Its gossip table has arrived, and names a release that this node accepts. */
-    bool is_supported;
     uint64_t trust_version; /* version of the cluster's keys that the peer last reported having */
     /* A frame to the peer was dropped. The peer will not ask for it, so this node has to send it
      * again. */

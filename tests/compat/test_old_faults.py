@@ -17,6 +17,7 @@ from node_reports import lines_of
 
 DIGEST_STEP = 256
 THIRD_VOTER_INDEX = 14  # the entry of outdated-voters.tar.xz that adds the third voter
+FIRST_OTHER_TOKEN = 1842365822984194  # that of the key other-0 in aborted.tar.xz
 
 
 @contextlib.contextmanager
@@ -116,3 +117,18 @@ def case_outdated_voters() -> None:
         wait_until(lambda: snapshot_configuration_index(outdated) == THIRD_VOTER_INDEX,
                    "a snapshot with the third voter")
         cluster.digests()
+
+
+@pytest.mark.own_core
+@pytest.mark.timeout(600)
+def case_aborted_by_a_large_owner() -> None:
+    """The node starts on a directory at which 0.13.0 aborted at each start."""
+    with stopped_cluster("c0eb1dcc/aborted", 1) as cluster:
+        node = cluster.nodes[0]
+        node.start()
+        cluster.wait_ready(deadline_s=120)
+        with node.api(120) as api:
+            leases = api.owners_of([f"other-{number}" for number in range(100)])
+            tokens = [lease and lease["token"] - FIRST_OTHER_TOKEN for lease in leases]
+            check(tokens == list(range(100)), "another owner's lease is lost")
+            check(api.result("count", ns="n" * 64)["count"] == 0, "a released lease is back")

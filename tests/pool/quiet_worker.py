@@ -1,15 +1,12 @@
 """One worker of test_quiet_fleet.py: a pool that takes JSON lines on standard input, and answers
-each. It also runs on 0.7.0, whose sandboxes have no mark."""
+each."""
 import json
 import os
 import pathlib
 import sys
 import uuid
 
-import tenure.sandbox
-from tenure.sandbox import Config, Instance, Pool
-
-HAS_MARKS = hasattr(tenure.sandbox, "fleet_mark")
+from tenure.sandbox import Config, Instance, Pool, fleet_mark
 
 
 class LinkBackend:
@@ -21,7 +18,7 @@ class LinkBackend:
         self.directory = pathlib.Path(directory)
 
     async def create(self, sandbox_id, identity):
-        mark = tenure.sandbox.fleet_mark() if HAS_MARKS else ""
+        mark = fleet_mark()
         (self.directory / sandbox_id).symlink_to(f"{uuid.uuid4().hex} {identity} {mark}")
         return await self.find(sandbox_id)
 
@@ -30,8 +27,7 @@ class LinkBackend:
             incarnation, identity, mark = os.readlink(self.directory / sandbox_id).split(" ")
         except FileNotFoundError:
             return None
-        marked = {"fleet": mark or None} if HAS_MARKS else {}
-        return Instance(self.scope, sandbox_id, incarnation, identity, **marked)
+        return Instance(self.scope, sandbox_id, incarnation, identity, fleet=mark or None)
 
     async def list(self):
         found = [await self.find(name) for name in os.listdir(self.directory)]

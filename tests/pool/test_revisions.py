@@ -90,10 +90,19 @@ def case_two_revisions_side_by_side_replace_nothing():
 
 
 @pytest.mark.engine
-@pytest.mark.parametrize("changes", [{}, {"run_args": []}])
-def case_a_rollout_from_the_last_release_replaces_nothing(changes):
+def case_a_container_without_a_revision_is_kept():
     with Bed() as bed:
-        new = bed.pool(**changes)
+        container = bed.make_by_hand(["run", "--detach"], "alice")
+        for changes in {}, {"run_args": []}:
+            pool = bed.pool(**changes)
+            check(serve(pool) == container, f"a pool with {changes} has replaced it")
+            pool.shutdown(stop=False)
+
+
+@pytest.mark.engine
+def case_a_rollout_from_the_last_release_replaces_nothing():
+    with Bed() as bed:
+        new = bed.pool()
         with gateway_of_last_release(bed) as serve_old:
             made = {"alice": serve_old("alice"), "bob": serve(new, "bob")}
             for _ in range(2):

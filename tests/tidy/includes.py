@@ -30,6 +30,7 @@ BELOW = {
     "client/protocol": ["fsm/codec"],
     "client/lease": ["fsm/codec"],
     "client/net": ["fsm/base"],
+    "client/config": ["fsm/base"],
     "client/rpc/base": ["client/protocol", "client/net", "client"],
     "client/rpc/remote": ["client/rpc/base"],
     "client/rpc": ["client/rpc/remote"],
@@ -38,7 +39,7 @@ BELOW = {
     "client/stop": ["client/rpc/base"],
     "client/cli": ["client/findings", "fsm/base"],
     "client/cli/hold": ["client/cli"],
-    "client/cli/run": ["client/cli", "client/stop"],
+    "client/cli/run": ["client/cli", "client/config", "client/stop"],
     "client/cli/commands": ["client/cli/hold", "client/cli/run"],
 
     "node/os": ["fsm/codec"],
@@ -48,7 +49,7 @@ BELOW = {
     "node/net/tls": ["node/os"],
     "node/net/gossip": ["raft/timing", "node/os"],
     "node/net/link": ["node/net", "node/net/tls", "raft/timing"],
-    "node/config": ["node/net/tls"],
+    "node/config": ["node/net/tls", "client/config"],
     "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],
     "node/why": ["node/log", "client/protocol"],
     "node/dispatch/order": ["node/membership"],
@@ -97,7 +98,7 @@ LIBRARIES = [
                           r"|node/net/gossip/packet\.c|node/api/json/json_(request|reply)\.c"),
     (r"raft(/.*)?\.h", r"raft/(?!replica/replica\.h).*"),
     (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
-    (r"libconfig\.h", r"node/config/\w+\.c"),
+    (r"libconfig\.h", r"node/config/\w+\.c|client/cli/run/node_files\.c"),
     (r"openssl/.*", r"client/net/client_tls\.c"
                     r"|node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
     (r"sodium\.h", r"node/api/json/json_(request|reply)\.c|client/net/url\.c|client/rpc/watch\.c|"
@@ -118,7 +119,7 @@ PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/cluster/formation/(muster|charter)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
         r"|node/dispatch/(digest_vote|forward_gate|queue_reply|read_reply)"
-        r"|client/(protocol|lease)/\w+|client/rpc/base/retry|raft/wire/message_codec"
+        r"|client/(protocol|lease|config)/\w+|client/rpc/base/retry|raft/wire/message_codec"
         r"|raft/replica/(replica(?=\.h)|batch|cluster_clock|read_index|change_rules))\.[ch]")
 
 FREESTANDING = {"stdbool.h", "stddef.h", "stdint.h", "limits.h", "stdarg.h", "stdalign.h",

@@ -26,7 +26,6 @@ EVENTS = {
     "redis_refused": ENDS, "socket_refused": ENDS,
     "not_checked": ENDS,  # only --check-config logs it
     "address_not_up": "address_not_up",
-    "format_max_ignored": PASSES,  # the option does no harm
     "insecure_network": "insecure_network",
     "listens_on_loopback": "listens_on_loopback",
     "notify_failed": PASSES,  # the service manager ends a node that it has not heard from

@@ -2,6 +2,7 @@
 #include "client/cli/run/node_files.h"
 
 #include <fcntl.h>
+#include <libconfig.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,11 +10,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/config/config_file.h"
+
 #define FIRST_FD (STDERR_FILENO + 1)
 /* More than tenured accepts as a secret or a token, and less than a pipe holds. */
 #define CONTENTS_LEN_MAX 32768u
-#define CONFIG_LEN_MAX   (1u << 20)
-#define NAME_LETTERS     "abcdefghijklmnopqrstuvwxyz_"
 
 /* The options of tenured that name a file to read. */
 static const struct file_option {
@@ -128,56 +129,41 @@ static bool add_file(struct node_files *files, const struct file_option *option,
     return true;
 }
 
-/* Unescapes and terminates, in place, the string that begins at `at`, behind its opening quote.
- * Returns the position behind its closing quote. */
-static char *cut_string(char *at)
+/* Adds the files that the settings of a configuration file name. */
+static void add_files_of_settings(struct node_files *files, struct slice file)
 {
-    char *to = at;
-    for (; *at != '"' && *at != '\0'; at++) {
-        at += at[0] == '\\' && (at[1] == '"' || at[1] == '\\');
-        *to++ = *at;
-    }
-    at += *at == '"';
-    *to = '\0';
-    return at;
-}
-
-/* Adds the files of the settings `NAME = "PATH"` in the text of a configuration file. */
-static void add_files_of_settings(struct node_files *files, char *at)
-{
-    const struct file_option *option = NULL;
-    while (*at != '\0') {
-        size_t name_len = strspn(at, NAME_LETTERS);
-        if (name_len > 0) {
-            option = find_option(at, name_len);
-            at += name_len;
-        } else if (*at == '#' || strncmp(at, "//", 2) == 0) {
-            at += strcspn(at, "\n");
-        } else if (strncmp(at, "/*", 2) == 0) {
-            char *end = strstr(at + 2, "*/");
-            at = end != NULL ? end + 2 : at + strlen(at);
-        } else if (*at++ == '"') {
-            const char *path = at;
-            at = cut_string(at);
-            if (option != NULL) {
+    struct buf text;
+    const char *prepared = config_file_prepare(file, &text, &(struct config_scan){0});
+    config_t parsed;
+    config_init(&parsed);
+    if (prepared != NULL && config_read_string(&parsed, prepared) == CONFIG_TRUE) {
+        const config_setting_t *root = config_root_setting(&parsed);
+        for (int i = 0; i < config_setting_length(root); i++) {
+            const config_setting_t *setting = config_setting_get_elem(root, (unsigned)i);
+            const char *name = config_setting_name(setting);
+            const struct file_option *option = find_option(name, strlen(name));
+            const char *path = config_setting_get_string(setting);
+            if (option != NULL && path != NULL) {
                 (void)add_file(files, option, path);
             }
         }
     }
+    config_destroy(&parsed);
+    buf_deinit(&text);
 }
 
 /* Returns false if out of memory. */
 static bool add_files_of_config(struct node_files *files, const char *path)
 {
-    char *text = calloc(1, CONFIG_LEN_MAX + 1);
+    char *text = malloc(CONFIG_TEXT_LEN_MAX);
     if (text == NULL) {
         return false;
     }
     struct stat about;
     size_t len = 0;
     if (stat(path, &about) == 0 && S_ISREG(about.st_mode) &&
-        read_file(path, text, CONFIG_LEN_MAX, &len)) {
-        add_files_of_settings(files, text);
+        read_file(path, text, CONFIG_TEXT_LEN_MAX, &len)) {
+        add_files_of_settings(files, slice_from(text, len));
     }
     free(text);
     return true;

@@ -543,7 +543,6 @@ static void add_table(const struct status_sources *sources, struct fields *out)
     bool is_empty = sources->context->view.state == REPLICA_STATE_EMPTY;
     uint32_t format = policy_sync_format(dispatch_policy_sync(sources->context->dispatch));
     fields_add_u64(out, "format", is_empty ? FORMAT_FIRST : format);
-    fields_add_u64(out, "format_common", FORMAT_VERSION);
     fields_add_text(out, "digest", digest);
     fields_add_u64(out, "digest_index", fsm_index(fsm));
     add_digest_vote(sources, out);

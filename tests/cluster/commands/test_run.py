@@ -345,7 +345,8 @@ def case_run_closed_files():
     '"$@" --bootstrap-secret-file /dev/fd/7/secret -- CMD 7<.',
     '"$@" --bootstrap-secret-file fifo -- CMD',
     '"$@" --config /dev/stdin -- CMD <conf 9< <(cat secret) 3<password',
-], ids=["substitution", "stdin", "file", "directory", "fifo", "config"])
+    '"$@" --config utf16 -- CMD 9< <(cat secret)',
+], ids=["substitution", "stdin", "file", "directory", "fifo", "config", "utf16_config"])
 def case_run_files_by_descriptor(script):
     """The node gets a file that is a pipe or an inherited descriptor, also after a crash."""
     with Cluster(3, ready=False) as cluster:
@@ -355,6 +356,7 @@ def case_run_files_by_descriptor(script):
         Path(cluster.folder, "conf").write_text(
             '# bootstrap_secret_file = "old"\n/* " */ bootstrap_secret_file =\n "/dev/fd/9";\n'
             f'http = "127.0.0.1:{free_port()}"; http_password_file: "/dev/fd/3"\n')
+        Path(cluster.folder, "utf16").write_text('bootstrap_secret_file = "/dev/fd" "/9"', "utf-16")
         cluster.options += ["--bootstrap-expect", "3",
                             "--join", ",".join(node.address for node in cluster.nodes)]
         feed = "mkfifo fifo; cat secret >fifo & " if "fifo" in script else ""

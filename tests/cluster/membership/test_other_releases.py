@@ -1,4 +1,4 @@
-"""A node refuses peers that are too old and data that is too new. No format holds a feature back.
+"""A node refuses peers that are too old and data that is too new.
 
 tests/compat has the cases with the previous release.
 """
@@ -46,7 +46,7 @@ def case_old_node_is_refused():
         for node in cluster.nodes:
             wait_until(lambda: why in cluster.cli(node, "doctor")[1], f"doctor at {node.number}")
         for node in others:
-            check("0.12.0" in cluster.cli(node, "cluster", "members")[1], "no version is shown")
+            check("0.13.0" in cluster.cli(node, "cluster", "members")[1], "no version is shown")
             with node.api() as api:
                 outcome = api.retry(lambda: api.take("box", owner="a", ttl_ms=600_000))
                 check(outcome["outcome"] == "GRANTED", f"the majority does not serve: {outcome}")
@@ -94,23 +94,6 @@ def case_refused_node_is_recovered():
         for node in others:
             wait_until(lambda: node.process.poll() is not None, f"node {node.number} stops")
             check("superseded" in log_of(node), f"node {node.number}: {node.tail()}")
-
-
-@pytest.mark.quick
-@pytest.mark.parametrize(("format_max", "warnings"), [(0, 0), (1, 1), (6, 1), (7, 0)])
-def case_format_max_holds_nothing(format_max, warnings):
-    with Cluster(1, ready=False) as cluster:
-        node = cluster.nodes[0]
-        config = pathlib.Path(cluster.folder, "tenured.conf")
-        config.write_text(f"format_max = {format_max}\n", "ascii")
-        node.options += ["--config", str(config)]
-        cluster.start()
-        with node.api() as api:
-            outcome = api.one("claim", "marker", owner="a", ttl_ms=600_000, destroy=True,
-                              **{"!permits": [{"key": "seats", "limit": 2}]})
-        check(outcome["outcome"] == "GRANTED", f"a permit is refused: {outcome}")
-        check(node.status()["format"] == 6, f"the format is held down: {node.status()}")
-        check(log_of(node).count("format_max_ignored") == warnings, log_of(node))
 
 
 def contents(folder):

@@ -31,7 +31,7 @@ def frame(kind, payload):
 
 
 def hello(cluster_id, node_id, generation=1, generation_random=0):
-    return frame(HELLO, b"TNRL" + struct.pack("<HH", 1, 1) + cluster_id +
+    return frame(HELLO, b"TNRL" + struct.pack("<HH", 1, 0xffff) + cluster_id +
                  struct.pack("<QQQQB", generation, generation_random, node_id, 7, len(ADDRESS)) +
                  ADDRESS)
 

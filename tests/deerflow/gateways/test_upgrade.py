@@ -22,7 +22,7 @@ import yaml
 from console import ROOT
 from ways import block
 
-LAST = "c0eb1dcc"  # 0.13.0
+LAST = "67d1751e"  # 0.14.0
 PROJECT = """
 project = {name = "deer-flow", version = "0", requires-python = ">=3.12"}
 dependency-groups = {extensions = []}

@@ -1,4 +1,5 @@
 /* Text as editors save it: encodings, line ends, white space, and tokens in messages. */
+#include "client/config/config_file.h"
 #include "node/config/config_text.h"
 #include "tests/unit.h"
 
@@ -10,7 +11,7 @@ static void expect_decoded(struct slice file, struct slice expected)
 {
     struct buf out;
     buf_init(&out, 2 * file.len + 1);
-    config_text_decode(file, &out);
+    config_file_decode(file, &out);
     assert_false(buf_overflown(&out));
     assert_true(slice_equal(buf_slice(&out), expected));
     buf_deinit(&out);

@@ -16,7 +16,6 @@ enum flag {
     FLAG_TTL_SET = 1 << 6,
     FLAG_TTL_READ = 1 << 7,
     FLAG_OVERFLOWN = 1 << 8,
-    FLAG_HAS_DATABASE = 1 << 9, /* always set: tenured-lua of 0.13.0 requires it for SELECT */
 };
 
 #define DATABASE_SHIFT 24u /* The top byte of the flags has the database. */
@@ -49,7 +48,7 @@ void lua_message_encode(const struct lua_message *message, struct buf *out)
                  flag_if(key->exists, FLAG_EXISTS) | flag_if(key->has_ttl, FLAG_HAS_TTL) |
                  flag_if(key->written, FLAG_WRITTEN) | flag_if(key->replaced, FLAG_REPLACED) |
                  flag_if(key->ttl_set, FLAG_TTL_SET) | flag_if(key->ttl_read, FLAG_TTL_READ) |
-                 flag_if(key->overflown, FLAG_OVERFLOWN) | FLAG_HAS_DATABASE |
+                 flag_if(key->overflown, FLAG_OVERFLOWN) |
                  (uint32_t)message->database << DATABASE_SHIFT,
         .name_len = (uint32_t)message->name.len,
         .value_len = key->value_len,

@@ -347,8 +347,8 @@ int bed_connect(const struct bed_node *node)
 
 struct link_hello bed_greeting(void)
 {
-    return (struct link_hello){.version_min = 1,
-                               .version_max = 1,
+    return (struct link_hello){.version_min = LINK_FRAME_VERSION_MIN,
+                               .version_max = LINK_FRAME_VERSION_MAX,
                                .identity = bed_identity,
                                .node_id = BED_STRANGER,
                                .instance = 4711,

@@ -2,10 +2,9 @@
  *
  * It rejects what libconfig would silently misread, or would open other files for: integers of more
  * than 9 digits (some versions wrap at 32 bits, all at 64; no option is that large), @include,
- * brackets nested more than two deep, control characters, \x escapes in strings, and a file that is
- * too long. */
-#ifndef NODE_CONFIG_CONFIG_SCAN_H_
-#define NODE_CONFIG_CONFIG_SCAN_H_
+ * brackets nested more than two deep, control characters, and \x escapes in strings. */
+#ifndef CLIENT_CONFIG_CONFIG_SCAN_H_
+#define CLIENT_CONFIG_CONFIG_SCAN_H_
 
 #include "fsm/base/slice.h"
 
@@ -20,6 +19,6 @@ struct config_scan {
     struct slice number;
 };
 
-void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan);
+void config_scan(struct slice text, struct config_scan *out_scan);
 
 #endif

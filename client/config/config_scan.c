@@ -1,5 +1,5 @@
 /* One pass with the lexical states of the file format. Line ends are LF or CR LF. */
-#include "node/config/config_scan.h"
+#include "client/config/config_scan.h"
 
 #define DIGITS_MAX     9u /* limit on decimal digits; any such number fits in 31 bits */
 #define HEX_DIGITS_MAX 7u /* limit on hex digits; any such number fits in 31 bits */
@@ -34,14 +34,9 @@ static bool is_letter(uint8_t byte);
 static bool is_digit(uint8_t byte);
 static bool is_hex_digit(uint8_t byte);
 
-void config_scan(struct slice text, size_t len_max, struct config_scan *out_scan)
+void config_scan(struct slice text, struct config_scan *out_scan)
 {
     struct scanner scanner = {.text = text, .line = 1};
-    *out_scan = (struct config_scan){0};
-    if (text.len > len_max) {
-        out_scan->why = "too long for a configuration file";
-        return;
-    }
     while (scanner.at < text.len && scanner.why == NULL) {
         uint8_t byte = text.base[scanner.at];
         bool newline = byte == '\n';
