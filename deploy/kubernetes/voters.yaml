@@ -139,7 +139,7 @@ spec:
                     is_dispensable() {
                         tenure status --ready --redundant && return
                         facts=$(tenure status --all | grep -E '^(voters:|names_)' |
-                            grep -Ev '_(others_down|format_held|wall_clocks):' | sort | xargs)
+                            grep -Ev '_(others_down|wall_clocks):' | sort | xargs)
                         [[ $facts =~ ^names_(disk_slow|disk_full|behind):\ $POD_NAME\ voters:\ [35]$ ]]
                     }
 

@@ -96,8 +96,7 @@ def case_slow_voter_that_stays_ready():
         sleep() { exit 9; }
         POD_NAME=n1 ALSO="names_$1: n2" source "$0"
     """
-    for field, code in (("format_held", 0), ("wall_clocks", 0), ("others_down", 0),
-                        ("voters_down", 9), ("behind", 9)):
+    for field, code in (("wall_clocks", 0), ("others_down", 0), ("voters_down", 9), ("behind", 9)):
         done = subprocess.run(["bash", "-c", script, HOOK, field], timeout=30)
         check(done.returncode == code, f"{field}: {done.returncode}")
 
