@@ -49,6 +49,7 @@ struct semaphore *semaphore_get(struct semaphores *semaphores, struct lease_name
     list_init(&semaphore->changed_link);
     tree_insert(&ns->semaphores, &semaphore->node, semaphore_key(semaphore));
     semaphores->memory_len += sizeof *semaphore + key.len;
+    ns->held_len += record_cost_of_bytes(sizeof *semaphore + key.len);
     return semaphore;
 }
 
@@ -69,6 +70,7 @@ void semaphore_free_if_empty(struct semaphores *semaphores, struct lease_table *
     tree_remove(&semaphore->ns->semaphores, &semaphore->node);
     namespace_loosen(table, semaphore->ns);
     semaphores->memory_len -= sizeof *semaphore + semaphore->key_len;
+    semaphore->ns->held_len -= record_cost_of_bytes(sizeof *semaphore + semaphore->key_len);
     free(semaphore);
 }
 
@@ -115,6 +117,7 @@ void permits_replace(struct semaphores *semaphores, struct lease_table *table, s
     }
     semaphores->permit_count += count;
     semaphores->memory_len += permit_set_len(count);
+    lease_namespace(lease)->held_len += record_cost_of_bytes(permit_set_len(count));
 }
 
 void permit_set_destroy(struct semaphores *semaphores, struct permit_set *set)
@@ -128,6 +131,7 @@ void permit_set_destroy(struct semaphores *semaphores, struct permit_set *set)
     }
     semaphores->permit_count -= set->count;
     semaphores->memory_len -= permit_set_len(set->count);
+    set->permits[0].semaphore->ns->held_len -= record_cost_of_bytes(permit_set_len(set->count));
     free(set);
 }
 

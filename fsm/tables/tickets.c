@@ -57,6 +57,7 @@ void ticket_table_add(struct ticket_table *table, struct semaphores *semaphores,
     expiry_insert(&table->due, &ticket->due_node, record->expiry_ms);
     table->digest += ticket_digest(ticket);
     table->memory_len += ticket->memory_len;
+    ns->held_len += record_cost_of_bytes(ticket->memory_len);
 }
 
 void ticket_table_remove(struct ticket_table *table, struct semaphores *semaphores,
@@ -74,6 +75,7 @@ void ticket_table_remove(struct ticket_table *table, struct semaphores *semaphor
     expiry_remove(&table->due, &ticket->due_node);
     table->digest -= ticket_digest(ticket);
     table->memory_len -= ticket->memory_len;
+    ticket->ns->held_len -= record_cost_of_bytes(ticket->memory_len);
     free(ticket);
 }
 

@@ -5,6 +5,7 @@
 
 #include "node/dispatch/call.h"
 #include "node/dispatch/forward_gate.h"
+#include "node/dispatch/memory/memory_control.h"
 #include "node/dispatch/order/predecessors.h"
 #include "node/membership/view.h"
 #include "node/router/router.h"
@@ -16,6 +17,7 @@ struct dispatch_deps {
     struct router *router;
     struct forward_gate *gate;
     struct predecessors *predecessors;
+    struct memory_control *memory;
     /* The decoder for protocol messages, shared by all modules of the dispatcher. A decoded message
      * is valid only until any of them decodes another. */
     struct proto_decoder *decoder;

@@ -77,7 +77,7 @@ struct gated_key {
 struct gated_command {
     uint64_t proposed;        /* the gate's `proposed`, with this command's writes */
     uint64_t plain_index_max; /* A result up to this index may be that of a plain attempt. */
-    uint32_t key_count;       /* 0 unless the command is a guarded re-establishment */
+    uint32_t key_count;       /* 0 unless the gate has examined the command */
     struct gated_key *keys;
     struct key_item *plain_keys; /* NULL unless the command was made plain */
     struct outcome *outcomes;
@@ -88,9 +88,10 @@ void reestablish_gate_init(struct reestablish_gate *gate, size_t cap);
 void reestablish_gate_deinit(struct reestablish_gate *gate);
 
 /* Checks an operation that the leader is about to propose. If it makes *op plain, `gated` owns its
- * keys. */
+ * keys. Without `has_room` in the table, a re-establishment of several keys waits or is made plain.
+ */
 enum gate_verdict reestablish_gate_check(const struct reestablish_gate *gate, const struct fsm *fsm,
-                                         struct op *op, struct gated_command *gated);
+                                         struct op *op, bool has_room, struct gated_command *gated);
 
 /* Call it for every operation that the replica has accepted, in the order of the log. */
 void reestablish_gate_proposed(struct reestablish_gate *gate, const struct op *op,

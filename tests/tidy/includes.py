@@ -53,7 +53,8 @@ BELOW = {
     "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],
     "node/why": ["node/log", "client/protocol"],
     "node/dispatch/order": ["node/membership"],
-    "node/dispatch": ["node/dispatch/order", "node/why"],
+    "node/dispatch/memory": ["node/membership"],
+    "node/dispatch": ["node/dispatch/memory", "node/dispatch/order", "node/why"],
     "node/cluster/base": ["node/dispatch", "node/net/link", "node/config"],
     "node/cluster/trust": ["node/cluster/base"],
     "node/cluster/formation": ["node/cluster/trust"],
@@ -120,6 +121,7 @@ PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
         r"|node/dispatch/(digest_vote|forward_gate|queue_reply|read_reply)"
         r"|client/(protocol|lease|config)/\w+|client/rpc/base/retry|raft/wire/message_codec"
+        r"|node/dispatch/memory/(budget|memory_gate)"
         r"|raft/replica/(replica(?=\.h)|batch|cluster_clock|read_index|change_rules))\.[ch]")
 
 FREESTANDING = {"stdbool.h", "stddef.h", "stdint.h", "limits.h", "stdarg.h", "stdalign.h",

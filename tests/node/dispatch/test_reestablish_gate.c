@@ -18,7 +18,7 @@ static enum gate_verdict verdict_on(const struct reestablish_gate *gate,
     struct key_item item;
     struct op op = driver_op(OP_KIND_RENEW, ask, &item);
     struct gated_command gated = {0};
-    enum gate_verdict verdict = reestablish_gate_check(gate, driver->fsm, &op, &gated);
+    enum gate_verdict verdict = reestablish_gate_check(gate, driver->fsm, &op, true, &gated);
     assert_true(op.reestablish != (verdict == GATE_VERDICT_PLAIN));
     gated_command_clear(&gated);
     return verdict;
@@ -142,7 +142,8 @@ static enum outcome_kind outcome_of_resent(uint32_t key_count)
     assert_int_equal(driver_run(driver, &op).outcomes[0].kind, OUTCOME_KIND_LAPSED);
     op.reestablish = true;
     struct gated_command gated = {0};
-    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &op, &gated), GATE_VERDICT_PASS);
+    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &op, true, &gated),
+                     GATE_VERDICT_PASS);
     struct result result = driver_repeat(driver, &op, driver->sequence);
     reestablish_gate_answer(&gated, &result);
     enum outcome_kind kind = result.outcomes[0].kind;
@@ -176,11 +177,11 @@ UNIT(test_reestablish_gate__corrects_a_copy_that_is_resent_while_a_plain_attempt
     (void)propose_take(&gate, "A", "live");
     struct gated_command rival = propose_take(&gate, "B", "live");
     struct gated_command gated[2] = {0};
-    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &first, &gated[0]),
+    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &first, true, &gated[0]),
                      GATE_VERDICT_PLAIN);
     reestablish_gate_proposed(&gate, &first, &gated[0]);
     reestablish_gate_applied(&gate, &rival);
-    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &copy, &gated[1]),
+    assert_int_equal(reestablish_gate_check(&gate, driver->fsm, &copy, true, &gated[1]),
                      GATE_VERDICT_PASS);
     (void)driver_run(driver, &first);
     struct result result = driver_repeat(driver, &copy, driver->sequence);

@@ -1,0 +1,244 @@
+/* Connects the pure rules to the replica, and counts the growth of the proposals under way: they
+ * can hold more leases than the last tenth of a small budget. */
+#include "node/dispatch/memory/memory_control.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "fsm/base/alloc.h"
+#include "fsm/fsm_memory.h"
+#include "node/dispatch/memory/forgetter.h"
+#include "node/dispatch/memory/memory_gate.h"
+#include "node/dispatch/memory/memory_notices.h"
+
+/* The search for the largest namespace visits every namespace, so its result is kept this long. */
+#define SEARCH_PAUSE_NS   (100u * NS_PER_MS)
+#define HANDOVER_PAUSE_NS (3 * NS_PER_S)
+#define DETAIL_LEN        256u
+
+struct memory_control {
+    struct replica *replica;
+    struct view *view;
+    struct health_monitor *monitor;
+    struct memory_notices *notices;
+    struct forgetter *forgetter;
+    struct memory_plan plan;
+    uint64_t cluster_budget_len;
+    uint64_t growth_len;      /* of the proposals under way */
+    uint32_t configure_count; /* the operators' changes of settings among them */
+    uint64_t search_at_ns;
+    uint64_t handover_at_ns;
+    char detail[DETAIL_LEN];
+};
+
+static void replan(struct memory_control *control, uint64_t memory_len);
+static bool leads(const struct memory_control *control);
+static struct memory_gate gate_of(const struct memory_control *control);
+static enum status status_of(struct memory_control *control, const struct memory_gate *gate,
+                             const struct op *op, enum memory_verdict verdict);
+static struct slice find_largest(struct memory_control *control, const struct fsm *fsm);
+static bool may_forget(struct memory_control *control);
+static void hand_over(struct memory_control *control);
+
+struct memory_control *memory_control_create(struct replica *replica, struct outbox *outbox,
+                                             struct view *view, struct health_monitor *monitor)
+{
+    struct memory_control *control = xmalloc(sizeof *control);
+    *control = (struct memory_control){
+        .replica = replica,
+        .view = view,
+        .monitor = monitor,
+        .notices = memory_notices_create(replica, outbox),
+        .forgetter = forgetter_create(replica),
+        .cluster_budget_len = MEMORY_UNLIMITED,
+    };
+    replan(control, MEMORY_UNLIMITED);
+    return control;
+}
+
+void memory_control_destroy(struct memory_control *control)
+{
+    CHECK(control->growth_len == 0 && control->configure_count == 0);
+    forgetter_destroy(control->forgetter);
+    memory_notices_destroy(control->notices);
+    free(control);
+}
+
+void memory_control_set_memory(struct memory_control *control, uint64_t memory_len)
+{
+    replan(control, min_u64(memory_len, MEMORY_UNLIMITED));
+    memory_notices_set_budget(control->notices, control->plan.budget_len);
+    memory_control_on_view(control);
+}
+
+const struct memory_plan *memory_control_plan(const struct memory_control *control)
+{
+    return &control->plan;
+}
+
+uint64_t memory_control_cluster_budget(const struct memory_control *control)
+{
+    return control->cluster_budget_len;
+}
+
+void memory_control_on_applied(struct memory_control *control)
+{
+    replan(control, control->plan.memory_len);
+}
+
+void memory_control_on_view(struct memory_control *control)
+{
+    control->cluster_budget_len = memory_notices_cluster_budget(control->notices);
+}
+
+void memory_control_peer_up(struct memory_control *control, uint64_t peer_id)
+{
+    memory_notices_peer_up(control->notices, peer_id);
+}
+
+void memory_control_receive(struct memory_control *control, uint64_t peer_id, struct slice notice)
+{
+    memory_notices_receive(control->notices, peer_id, notice);
+    memory_control_on_view(control);
+}
+
+void memory_control_turn(struct memory_control *control, bool may_propose)
+{
+    memory_notices_turn(control->notices);
+    if (!leads(control)) {
+        return;
+    }
+    if (control->plan.used_len > control->plan.budget_len &&
+        control->plan.budget_len < control->cluster_budget_len) {
+        hand_over(control);
+    }
+    struct memory_gate gate = gate_of(control);
+    uint64_t retention_ms = may_propose ? memory_gate_retention_ms(&gate) : 0;
+    if (retention_ms != 0 && may_forget(control)) {
+        forgetter_forget(control->forgetter, retention_ms);
+    }
+}
+
+enum status memory_control_admit(struct memory_control *control, const struct op *op,
+                                 struct memory_claim *out_claim)
+{
+    *out_claim = (struct memory_claim){.configures = op->kind == OP_KIND_CONFIGURE};
+    control->configure_count += out_claim->configures ? 1 : 0;
+    struct memory_gate gate = gate_of(control);
+    enum memory_verdict verdict = memory_gate_check(&gate, op, &out_claim->growth_len);
+    control->growth_len += out_claim->growth_len;
+    /* A node that does not lead has an outdated table, and its replica refuses the proposal. */
+    if (verdict == MEMORY_VERDICT_PASS || !leads(control)) {
+        return STATUS_OK;
+    }
+    return status_of(control, &gate, op, verdict);
+}
+
+void memory_control_release(struct memory_control *control, struct memory_claim *claim)
+{
+    CHECK(control->growth_len >= claim->growth_len);
+    control->growth_len -= claim->growth_len;
+    control->configure_count -= claim->configures ? 1 : 0;
+    *claim = (struct memory_claim){0};
+}
+
+enum status memory_control_propose(struct memory_control *control, const struct op *op,
+                                   const struct replica_command *command)
+{
+    if (op->kind == OP_KIND_RELEASE && leads(control)) {
+        struct memory_gate gate = gate_of(control);
+        uint64_t departures_max = memory_gate_departures_max(&gate, op);
+        if (departures_max != 0 && may_forget(control) &&
+            forgetter_trim(control->forgetter, departures_max, command)) {
+            return STATUS_OK;
+        }
+    }
+    return replica_propose(control->replica, command->bytes, command->proposal);
+}
+
+struct slice memory_control_explain(struct memory_control *control)
+{
+    struct slice largest = memory_notices_largest(control->notices);
+    if (largest.len == 0) {
+        return slice_text("the voters' memory is full. `tenure doctor` shows the way out");
+    }
+    (void)snprintf(control->detail, sizeof control->detail,
+                   "the voters' memory is full, and the namespace %.*s takes the most. Release or "
+                   "purge its leases, or add memory; `tenure doctor` says more",
+                   (int)largest.len, (const char *)largest.base);
+    return slice_text(control->detail);
+}
+
+static void replan(struct memory_control *control, uint64_t memory_len)
+{
+    const struct fsm *fsm = replica_fsm(control->replica);
+    control->plan = memory_plan_of(memory_len, fsm == NULL ? 0 : fsm_memory_cost(fsm));
+    replica_set_memory(control->replica, (struct replica_memory){
+                                             .tables_len_max = control->plan.budget_len,
+                                             .log_len_max = control->plan.log_len_max,
+                                         });
+}
+
+static bool leads(const struct memory_control *control)
+{
+    return view_replica(control->view)->serving && replica_fsm(control->replica) != NULL;
+}
+
+static struct memory_gate gate_of(const struct memory_control *control)
+{
+    return (struct memory_gate){
+        .fsm = replica_fsm(control->replica),
+        .budget_len = control->cluster_budget_len,
+        .used_len = control->plan.used_len + control->growth_len,
+    };
+}
+
+static enum status status_of(struct memory_control *control, const struct memory_gate *gate,
+                             const struct op *op, enum memory_verdict verdict)
+{
+    if (verdict == MEMORY_VERDICT_WAIT) {
+        return STATUS_BUSY;
+    }
+    struct slice largest = find_largest(control, gate->fsm);
+    if (verdict == MEMORY_VERDICT_REFUSE_LARGEST && !slice_equal(op->ns, largest)) {
+        return STATUS_OK;
+    }
+    /* The proposals under way may take less than their estimate, so they cause no refusal. */
+    struct memory_gate applied = *gate;
+    applied.used_len = control->plan.used_len;
+    uint64_t growth_len;
+    bool may_fit = memory_gate_check(&applied, op, &growth_len) != verdict;
+    return may_fit || memory_gate_makes_room(gate) ? STATUS_BUSY : STATUS_LIMIT;
+}
+
+/* Also tells the peers, before the refusal that names it reaches them. */
+static struct slice find_largest(struct memory_control *control, const struct fsm *fsm)
+{
+    if (view_now_ns(control->view) >= control->search_at_ns) {
+        control->search_at_ns = view_now_ns(control->view) + SEARCH_PAUSE_NS;
+        memory_notices_set_largest(control->notices, fsm_memory_held(fsm).largest);
+    }
+    return memory_notices_largest(control->notices);
+}
+
+static bool may_forget(struct memory_control *control)
+{
+    const struct replica_view *replica = view_replica(control->view);
+    return control->configure_count == 0 &&
+           forgetter_prepare(control->forgetter, replica->node_id, replica->term);
+}
+
+/* The kernel may soon kill this node, which then costs no failover. */
+static void hand_over(struct memory_control *control)
+{
+    if (view_now_ns(control->view) < control->handover_at_ns) {
+        return;
+    }
+    control->handover_at_ns = view_now_ns(control->view) + HANDOVER_PAUSE_NS;
+    uint64_t target_id = health_monitor_transfer_target(control->monitor);
+    if (target_id != 0 &&
+        memory_notices_budget_of(control->notices, target_id) >= control->cluster_budget_len) {
+        enum status st = view_transfer_leadership(control->view, target_id);
+        (void)st; /* after a failure, the next attempt follows the pause */
+    }
+}
