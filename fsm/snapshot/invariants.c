@@ -13,6 +13,7 @@ struct sums {
     uint64_t tombstones;
     uint64_t owners;
     uint64_t departures;
+    uint64_t holders_departures;
     uint64_t floors;
     uint64_t idle;
     uint64_t marked;
@@ -171,6 +172,9 @@ static const char *check_namespace(const struct fsm *fsm, struct lease_namespace
     if (ns->leases.count + ns->tombstones.count + ns->owners.count + ns->semaphores.count == 0 &&
         ns->purged_ms == 0) {
         return "a namespace is kept without need";
+    }
+    if ((ns->held_len == 0) != (ns->leases.count + ns->semaphores.count == 0)) {
+        return "the cost of a namespace is wrong";
     }
     bool queued = expiry_contains(&ns->due_node);
     if (queued != (ns->leases.count > 0) ||
@@ -342,6 +346,7 @@ static const char *check_owner(const struct fsm *fsm, const struct owner *owner,
     }
     sums->owners++;
     sums->idle += idle;
+    sums->holders_departures += idle ? 0 : owner->departure_count;
     sums->owner_digest += owner_digest(&fsm->owners, owner);
     return check_departures(owner, sums);
 }
@@ -548,7 +553,8 @@ static const char *check_sums(const struct fsm *fsm, const struct sums *sums)
     const struct lease_table *table = &fsm->table;
     if (sums->own != table->own_count || sums->del != table->del_count ||
         sums->tombstones != table->tombstone_count || sums->owners != fsm->owners.owner_count ||
-        sums->departures != fsm->owners.departure_count) {
+        sums->departures != fsm->owners.departure_count ||
+        sums->holders_departures != fsm->owners.holders_departure_count) {
         return "a count is wrong";
     }
     if (sums->tombstones != table->ages.count || sums->floors != table->floors.count ||

@@ -437,7 +437,9 @@ func (s *state) answerAdopt(in *input) bool {
 		return !in.Before && s.clock-s.sinceMin >= in.Grace && s.newGrant(in)
 	}
 	since := s.clock - in.Grace + in.GraceMs
-	if in.Outcome != "GRACE" || in.GraceMs <= 0 || since < s.sinceMin || since > s.sinceMax {
+	// A key without a tombstone counts as unowned since the last end that the cluster has forgotten.
+	sinceMax := max(s.sinceMax, s.clock-in.retention)
+	if in.Outcome != "GRACE" || in.GraceMs <= 0 || since < s.sinceMin || since > sinceMax {
 		return false
 	}
 	s.sinceMin, s.sinceMax = since, since

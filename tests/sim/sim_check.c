@@ -10,6 +10,7 @@
 #include "fsm/snapshot/invariants.h"
 #include "tests/sim/sim_clients.h"
 #include "tests/sim/sim_faults.h"
+#include "tests/sim/sim_limits.h"
 #include "tests/sim/sim_queue_check.h"
 
 #define INVARIANTS_EVERY 2048u
@@ -83,6 +84,7 @@ void sim_check_applied(struct sim *sim, unsigned node, uint64_t index,
     if (changes == NULL) {
         index = fsm_index(fsm);
     }
+    sim_limits_check_settings(&sim->nodes[node]);
     check->entries = grown(check->entries, &check->entry_cap, index, sizeof *check->entries);
     struct entry_said *said = &check->entries[index];
     bool next = index > check->highest; /* else somebody catches up with what nobody saw */

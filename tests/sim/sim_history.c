@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "tests/sim/sim_faults.h"
+#include "tests/sim/sim_limits.h"
 
 static void put_asked(FILE *out, const struct sim_said *said);
 static void put_redis(const struct sim *sim, const struct sim_said *said);
@@ -19,7 +20,7 @@ void sim_history_begin(struct sim *sim)
     if (sim->config.history != NULL) {
         (void)fprintf(sim->config.history,
                       "{\"kind\":\"history\",\"fresh\":true,\"retention_ms\":%llu}\n",
-                      TOMBSTONE_RETENTION_MS_DEFAULT);
+                      sim_limits_has_budget() ? 1 : TOMBSTONE_RETENTION_MS_DEFAULT);
     }
 }
 

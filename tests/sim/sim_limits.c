@@ -5,10 +5,15 @@
 
 #include "fsm/base/hash.h"
 #include "fsm/base/limit.h"
+#include "node/dispatch/dispatch.h"
 #include "tests/sim/sim.h"
 
 #define PLACES_MAX 6u
 #define PLACE_LEN  4096u /* of a limit in bytes; the clients' longest command fits */
+
+/* Half of a small node's memory is its budget. A full table of the usual run costs about 16 KiB. */
+#define MEMORY_LEN_MIN (12u * 1024u)
+#define MEMORY_LEN_MAX (48u * 1024u)
 
 static uint64_t limits_seed; /* 0: nothing shrinks */
 
@@ -40,11 +45,41 @@ static void shrink(struct op *op, const char *name, uint64_t *setting, uint64_t 
 }
 
 /* `removal_slice` and `tombstones_max` stay. The oracles expect a lease to be removed as soon as it
- * is due, and its tombstone to last. */
+ * is due. */
 void sim_limits_configure(struct op *op)
 {
     shrink(op, "departures_max", &op->settings.departures_max, 0);
     /* Each node keeps a place, as under the least value that a cluster accepts. Nodes that evict
      * each other's origins could not settle their calls. */
     shrink(op, "origins_max", &op->settings.origins_max, SIM_NODES_MAX);
+}
+
+bool sim_limits_has_budget(void)
+{
+    return limit_of("memory", UINT32_MAX) != UINT32_MAX;
+}
+
+void sim_limits_set_memory(struct sim_node *node)
+{
+    if (!sim_limits_has_budget()) {
+        return;
+    }
+    uint64_t own_hash = hash64(limits_seed, &node->idx, sizeof node->idx);
+    uint64_t hash = own_hash % 3 == 0 ? own_hash : hash64(limits_seed, "all", 3);
+    dispatch_set_memory(node->dispatch, MEMORY_LEN_MIN + hash % (MEMORY_LEN_MAX - MEMORY_LEN_MIN));
+}
+
+void sim_limits_check_settings(struct sim_node *node)
+{
+    if (!sim_limits_has_budget()) {
+        return;
+    }
+    const struct settings *settings = fsm_settings(replica_fsm(node->replica));
+    struct op configured = {.settings = settings_default()};
+    sim_limits_configure(&configured);
+    if (settings->tombstone_retention_ms != TOMBSTONE_RETENTION_MS_DEFAULT ||
+        (settings->departures_max != DEPARTURES_MAX_DEFAULT &&
+         settings->departures_max != configured.settings.departures_max)) {
+        sim_fail(node->sim, "node %u has kept a setting that was lowered to make room", node->idx);
+    }
 }

@@ -3,8 +3,11 @@
 #ifndef TESTS_SIM_SIM_LIMITS_H_
 #define TESTS_SIM_SIM_LIMITS_H_
 
+#include <stdbool.h>
+
 struct op;
 struct sim;
+struct sim_node;
 
 /* Chooses what each LIMIT of fsm/base/limit.h is in this run. Without `small_limits` in the run's
  * configuration, all keep their values. */
@@ -12,5 +15,15 @@ void sim_limits_begin(const struct sim *sim);
 
 /* Adds the cluster settings that this run shrinks to a `configure` operation. */
 void sim_limits_configure(struct op *op);
+
+/* Returns true if the nodes of this run have so little memory that the table meets their budget.
+ * Tombstones may then be forgotten at any time. */
+bool sim_limits_has_budget(void);
+
+/* Gives a node that has just started its memory. Most nodes of a run have the same. */
+void sim_limits_set_memory(struct sim_node *node);
+
+/* Fails the run if an entry has left a setting as the leader lowers it to make room. */
+void sim_limits_check_settings(struct sim_node *node);
 
 #endif

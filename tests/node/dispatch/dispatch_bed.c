@@ -20,6 +20,10 @@ static void on_done(struct dispatch_call *dispatch, const struct proto_reply *re
     call->replies++;
     call->replied_ns = call->node->sim->clock.now_ns;
     call->status = reply->status;
+    if (reply->detail.len > 0) {
+        (void)snprintf(call->detail, sizeof call->detail, "%.*s", (int)reply->detail.len,
+                       (const char *)reply->detail.base);
+    }
     call->count = reply->count;
     call->waited_ms = reply->waited_ms;
     call->stale = reply->stale;
@@ -30,6 +34,7 @@ static void on_done(struct dispatch_call *dispatch, const struct proto_reply *re
     }
     if (reply->outcome_count > 0) {
         call->outcome = reply->outcomes[0].outcome.kind;
+        call->last_outcome = reply->outcomes[reply->outcome_count - 1].outcome.kind;
         call->token = reply->outcomes[0].outcome.token;
     }
     call->clock_ms = reply->clock_ms;

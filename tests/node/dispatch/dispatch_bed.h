@@ -25,7 +25,9 @@ struct bed_call {
     unsigned replies;
     uint64_t replied_ns;
     enum status status;
+    char detail[256];
     enum outcome_kind outcome;
+    enum outcome_kind last_outcome;
     uint32_t outcome_count;
     uint32_t renewed; /* outcomes RENEWED */
     uint64_t token;

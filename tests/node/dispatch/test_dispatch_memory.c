@@ -1,0 +1,237 @@
+/* Whole nodes whose table meets its memory budget: what gives way, who is refused, and what always
+ * passes. tests/cluster/memory measures real processes. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "fsm/fsm_memory.h"
+#include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
+
+#define MEMORY_LEN (2 * MIB)
+#define BUDGET_LEN (MEMORY_LEN / 2)
+#define BULK_COUNT 50u
+#define NAME_LEN   24u
+
+static const uint8_t meta[META_LEN_MAX];
+
+static void set_memory(struct sim *sim, uint64_t memory_len)
+{
+    for (unsigned i = 0; i < sim->config.nodes; i++) {
+        dispatch_set_memory(sim->nodes[i].dispatch, memory_len);
+    }
+    bed_run(sim, 100);
+}
+
+static const struct fsm *table_of(struct sim *sim)
+{
+    return replica_fsm(bed_leader(sim)->replica);
+}
+
+static uint64_t percent_used(struct sim *sim)
+{
+    return fsm_memory_cost(table_of(sim)) * 100 / BUDGET_LEN;
+}
+
+static struct bed_call call_in(const char *ns, enum proto_method method, const char *key,
+                               const char *owner)
+{
+    struct bed_call call = bed_call_of(method, key, owner);
+    call.asked.op.ns = slice_text(ns);
+    return call;
+}
+
+static struct bed_call finish(struct sim_node *node, struct bed_call call)
+{
+    bed_submit(&call, node, 5000);
+    bed_finish(&call);
+    return call;
+}
+
+/* Calls `method` on the keys from number `first` on. */
+static struct bed_call in_bulk(struct sim_node *node, struct bed_call call, unsigned first)
+{
+    struct key_item items[BULK_COUNT] = {0};
+    char names[BULK_COUNT][NAME_LEN];
+    for (unsigned i = 0; i < BULK_COUNT; i++) {
+        (void)snprintf(names[i], NAME_LEN, "key-%u", first + i);
+        items[i].key = slice_text(names[i]);
+    }
+    call.item = (struct key_item){0};
+    call.asked.op.keys = items;
+    call.asked.op.key_count = BULK_COUNT;
+    return finish(node, call);
+}
+
+/* Claims keys in `ns` until even one is refused. Returns how many it has claimed in bulk. */
+static unsigned leak(struct sim_node *node, const char *ns)
+{
+    unsigned count = 0;
+    struct bed_call claim = call_in(ns, PROTO_METHOD_CLAIM, "", "leaker");
+    while (in_bulk(node, claim, count).status == STATUS_OK) {
+        count += BULK_COUNT;
+        assert_true(count < 100000);
+    }
+    char key[NAME_LEN];
+    for (unsigned i = 0; claim.status == STATUS_OK; i++) {
+        (void)snprintf(key, sizeof key, "last-%u", i);
+        claim = finish(node, call_in(ns, PROTO_METHOD_CLAIM, key, "leaker"));
+    }
+    assert_int_equal(claim.status, STATUS_LIMIT);
+    return count;
+}
+
+static void assert_settings_are_default(struct sim *sim)
+{
+    struct settings wanted = settings_default();
+    assert_int_equal(fsm_settings(table_of(sim))->tombstone_retention_ms,
+                     wanted.tombstone_retention_ms);
+    assert_int_equal(fsm_settings(table_of(sim))->departures_max, wanted.departures_max);
+}
+
+UNIT_WITH(test_dispatch_memory__largest_namespace_is_refused_first, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    set_memory(sim, MEMORY_LEN);
+    assert_true(leak(bed_follower(sim), "leak") > 0);
+    assert_in_range(percent_used(sim), 89, 90);
+    struct sim_node *nodes[] = {bed_leader(sim), bed_follower(sim), &sim->nodes[BED_SPARE]};
+    for (unsigned i = 0; i < 3; i++) {
+        uint64_t asked_ns = sim->clock.now_ns;
+        struct bed_call refused = finish(nodes[i], call_in("leak", PROTO_METHOD_TAKE, "new", "me"));
+        assert_int_equal(refused.status, STATUS_LIMIT);
+        assert_non_null(strstr(refused.detail, "leak"));
+        assert_true(refused.replied_ns - asked_ns < 100 * SIM_MS);
+    }
+    assert_true(leak(bed_leader(sim), "other") > 0);
+    assert_in_range(percent_used(sim), 99, 100);
+}
+
+UNIT_WITH(test_dispatch_memory__holders_go_on_in_a_full_table, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = bed_follower(sim);
+    set_memory(sim, 2 * MEMORY_LEN);
+    (void)leak(node, "leak");
+    set_memory(sim, MEMORY_LEN);
+    struct bed_call renew = call_in("leak", PROTO_METHOD_RENEW, "key-0", "leaker");
+    assert_int_equal(in_bulk(node, renew, 0).renewed, BULK_COUNT);
+    struct bed_call claim = call_in("leak", PROTO_METHOD_CLAIM, "key-0", "leaker");
+    assert_int_equal(finish(node, claim).outcome, OUTCOME_KIND_GRANTED);
+    assert_int_equal(finish(node, call_in("leak", PROTO_METHOD_CLAIM, "key-0", "rival")).outcome,
+                     OUTCOME_KIND_HELD);
+    struct bed_call larger = claim;
+    larger.item.meta = slice_from(meta, sizeof meta);
+    assert_int_equal(finish(node, larger).status, STATUS_LIMIT);
+    claim.asked.op.destroy = true;
+    assert_int_equal(finish(node, claim).outcome, OUTCOME_KIND_GRANTED);
+    struct bed_call release = call_in("leak", PROTO_METHOD_RELEASE, "", "leaker");
+    assert_int_equal(in_bulk(node, release, 0).outcome, OUTCOME_KIND_RELEASED);
+}
+
+UNIT_WITH(test_dispatch_memory__a_renewal_creates_no_lease_without_room, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = bed_follower(sim);
+    set_memory(sim, MEMORY_LEN);
+    unsigned count = leak(node, "leak");
+    uint64_t cost_len = fsm_memory_cost(table_of(sim));
+    struct bed_call renew = call_in("leak", PROTO_METHOD_RENEW, "", "leaker");
+    renew.asked.op.reestablish = true;
+    struct bed_call mixed = in_bulk(node, renew, count - 1);
+    assert_int_equal(mixed.renewed, 1);
+    assert_int_equal(mixed.last_outcome, OUTCOME_KIND_UNAVAILABLE);
+    assert_int_equal(in_bulk(node, renew, count).status, STATUS_LIMIT);
+    assert_int_equal(fsm_memory_cost(table_of(sim)), cost_len);
+}
+
+UNIT_WITH(test_dispatch_memory__begun_work_passes_in_the_leak, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = bed_follower(sim);
+    set_memory(sim, MEMORY_LEN);
+    struct bed_call brief = call_in("leak", PROTO_METHOD_CLAIM, "brief", "keeper");
+    brief.asked.op.ttl_ms = 100;
+    assert_int_equal(finish(node, brief).outcome, OUTCOME_KIND_GRANTED);
+    bed_run(sim, 500);
+    (void)leak(node, "leak");
+    struct bed_call back = call_in("leak", PROTO_METHOD_RENEW, "brief", "keeper");
+    back.asked.op.reestablish = true;
+    assert_int_equal(finish(node, back).outcome, OUTCOME_KIND_REESTABLISHED);
+    assert_int_equal(finish(node, call_in("leak", PROTO_METHOD_TAKE, "key-0", "next")).outcome,
+                     OUTCOME_KIND_GRANTED);
+    struct bed_call reap = call_in("leak", PROTO_METHOD_CLAIM, "orphan", "reaper");
+    reap.asked.op.destroy = true;
+    assert_int_equal(finish(node, reap).outcome, OUTCOME_KIND_GRANTED);
+}
+
+UNIT_WITH(test_dispatch_memory__a_purge_makes_room, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = bed_follower(sim);
+    set_memory(sim, MEMORY_LEN);
+    unsigned count = leak(node, "leak");
+    struct bed_call purge = {.asked = {.method = PROTO_METHOD_PURGE,
+                                       .op = {.kind = OP_KIND_PURGE, .ns = slice_text("leak")}}};
+    assert_int_equal(finish(node, purge).status, STATUS_OK);
+    assert_true(leak(node, "again") > count * 9 / 10);
+    assert_settings_are_default(sim);
+}
+
+/* With one owner the tombstones fill the table. With many, each of which keeps a lease, their
+ * departures do, and age removes none of those. */
+static void lock_new_keys(struct sim *sim, unsigned owner_count)
+{
+    set_memory(sim, MEMORY_LEN);
+    char owner[NAME_LEN];
+    uint64_t peak = 0;
+    for (unsigned i = 0; i < 400; i++) {
+        struct sim_node *node = &sim->nodes[i % sim->config.nodes];
+        (void)snprintf(owner, sizeof owner, "owner-%u", i % owner_count);
+        assert_int_equal(bed_ask(node, PROTO_METHOD_CLAIM, owner, owner).status, STATUS_OK);
+        struct bed_call claim = bed_call_of(PROTO_METHOD_CLAIM, "", owner);
+        assert_int_equal(in_bulk(node, claim, i * BULK_COUNT).outcome, OUTCOME_KIND_GRANTED);
+        struct bed_call release = bed_call_of(PROTO_METHOD_RELEASE, "", owner);
+        assert_int_equal(in_bulk(node, release, i * BULK_COUNT).outcome, OUTCOME_KIND_RELEASED);
+        peak = max_u64(peak, percent_used(sim));
+        assert_settings_are_default(sim);
+    }
+    assert_in_range(peak, 85, 92);
+}
+
+UNIT_WITH(test_dispatch_memory__tombstones_give_way, bed_set_up, bed_tear_down)
+{
+    lock_new_keys(*state, 1);
+}
+
+UNIT_WITH(test_dispatch_memory__departures_give_way, bed_set_up, bed_tear_down)
+{
+    lock_new_keys(*state, 16);
+}
+
+UNIT_WITH(test_dispatch_memory__a_small_leader_hands_over, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *small = bed_leader(sim);
+    set_memory(sim, MEMORY_LEN);
+    dispatch_set_memory(small->dispatch, MEMORY_LEN / 2);
+    (void)leak(bed_follower(sim), "leak");
+    assert_in_range(percent_used(sim), 89, 90);
+    assert_ptr_not_equal(bed_leader(sim), small);
+}
+
+UNIT_WITH(test_dispatch_memory__a_large_leader_follows_the_majority, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    set_memory(sim, MEMORY_LEN);
+    dispatch_set_memory(bed_leader(sim)->dispatch, 100 * MEMORY_LEN);
+    (void)leak(bed_leader(sim), "leak");
+    assert_in_range(percent_used(sim), 89, 90);
+}
+
+UNIT(test_dispatch_memory__majority_budget)
+{
+    assert_int_equal(memory_majority_budget((uint64_t[]){7}, 1), 7);
+    assert_int_equal(memory_majority_budget((uint64_t[]){9, 1}, 2), 1);
+    assert_int_equal(memory_majority_budget((uint64_t[]){9, 1, 5}, 3), 5);
+    assert_int_equal(memory_majority_budget((uint64_t[]){9, 1, 5, 7}, 4), 5);
+}
