@@ -156,7 +156,7 @@ spec:
                         is_dispensable && has_turn && is_dispensable && break
                         sleep 1
                     done
-          resources: # the memory is for a full table at the default leases_max and tombstones_max
+          resources: # for a million leases; a voter stays within a memory limit, not the request
             requests: {cpu: 100m, memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false

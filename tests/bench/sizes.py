@@ -12,7 +12,7 @@ from node_process import cpu_s
 from peers import Redis
 from trial import REDIS, TENURE, Trial
 
-BASE_MB, LEASE_BYTES, TOMBSTONE_BYTES = 64, 700, 1200  # as in node/server/base/memory_check.c
+BASE_MB, LEASE_BYTES, TOMBSTONE_BYTES = 64, 700, 1200  # as in docs/sizing.md
 KEEPER_TTL_MS = 20000
 REST_S = 20  # for the snapshot that follows a load, and the return of the log's memory
 JOINING_S = 110  # for all members, with what is measured on the way
@@ -87,7 +87,7 @@ def restart_redis(trial, leases):
 
 
 def play_own_owners(trial: Trial, each: int) -> None:
-    """The peak with so many leases and as many tombstones, beside the estimate of sizing.md."""
+    """The peak with so many leases and as many tombstones, beside the rule of sizing.md."""
     figures = large.own_owners(trial.programs, trial.folder, each, each)
     trial.add(f"owners/{each}", TENURE, figures)
     peak_mb = figures["peak_mb"]

@@ -12,6 +12,7 @@
 static void print_verdict(const struct tenure_reply *status);
 static void print_node(const struct tenure_reply *status, const struct tenure_reply *members);
 static void print_cluster(const struct tenure_reply *status, const struct tenure_reply *members);
+static void print_memory(const struct tenure_reply *status);
 static void print_member(const char *id, const struct tenure_reply *members);
 static void print_label(const char *label);
 static void print_count(const char *before, uint64_t count, const char *noun);
@@ -103,6 +104,23 @@ static void print_cluster(const struct tenure_reply *status, const struct tenure
         print_count(", ", reply_number(status, "leases_del"), "teardown marker");
         putchar('\n');
     }
+    if (reply_field(status, "memory_held_percent") != NULL) {
+        print_memory(status);
+    }
+}
+
+static void print_memory(const struct tenure_reply *status)
+{
+    print_label("Memory");
+    printf("%" PRIu64 "%% of a budget of %" PRIu64 " MiB",
+           reply_number(status, "memory_held_percent"),
+           (uint64_t)(reply_number(status, "memory_budget_bytes") / MIB));
+    const char *largest = reply_text(status, "memory_largest_namespace");
+    if (largest[0] != '\0') {
+        fputs("; the largest namespace is ", stdout);
+        print_name(stdout, largest);
+    }
+    putchar('\n');
 }
 
 static void print_member(const char *id, const struct tenure_reply *members)

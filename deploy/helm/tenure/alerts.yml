@@ -134,17 +134,15 @@ groups:
         annotations:
           summary: "The table holds {{ $value | humanizePercentage }} of leases_max."
 
-      # Tombstones need memory too, and so do the former owners of one key. Reaching tombstones_max
-      # is harmless: the oldest of both are dropped.
+      # TenureWarning fires from 75 %, and the leader refuses new leases near 90 %. Tombstones give
+      # way by themselves, so tenure_memory_used_bytes is no reason for an alert.
       - alert: TenureTableOutgrowsMemory
-        expr: >-
-          max by (cluster) ((sum without (state) (tenure_leases) + tenure_tombstones)
-          / (tenure_table_capacity > 0) > 0.8 or tenure_owners / (tenure_table_capacity > 0) > 0.8)
+        expr: max by (cluster) (tenure_memory_held_bytes / tenure_memory_budget_bytes) > 0.85
         labels: {severity: critical}
         annotations:
           summary: >-
-            The lease table takes {{ $value | humanizePercentage }} of what fits a node's
-            memory limit. Raise the limit, or lower tombstones_max.
+            The lease table takes {{ $value | humanizePercentage }} of a node's memory budget.
+            Run `tenure doctor`, which names the largest namespace and the way out.
 
       # The time left is 0 both after the expiry and on a node without a certificate.
       - alert: TenureCertificateExpires

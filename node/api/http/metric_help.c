@@ -34,7 +34,10 @@ static const struct help_row rows[] = {
     {"permits", "Permits that leases hold, in the whole cluster."},
     {"tickets", "Waiters that stand in a queue, in the whole cluster."},
     {"table_bytes", "Approximate memory of the lease table."},
-    {"table_capacity", "Leases and tombstones that fit the memory limit; 0 if a full table fits."},
+    {"memory_budget_bytes", "What the table and one snapshot of it may take."},
+    {"memory_used_bytes", "What the table and one snapshot take, with the tombstones."},
+    {"memory_held_bytes", "The part of the budget that this node cannot give up."},
+    {"memory_largest_bytes", "What the leases of the largest namespace take of the budget."},
 
     {"request_duration_seconds", "Time to answer a lease call that did not ask to wait."},
     {"wait_duration_seconds", "Time to answer a lease call that asked to wait."},

@@ -1,25 +1,48 @@
-/* Warns if the cluster's settings let the lease table outgrow this node's memory limit. Every voter
- * holds the same table, so the kernel would kill all voters with that limit together. */
+/* Finds this node's memory and tells the dispatcher, which keeps the node within it. It also
+ * measures the table against the budget, for the status, the metrics and the warning. */
 #ifndef NODE_SERVER_BASE_MEMORY_CHECK_H_
 #define NODE_SERVER_BASE_MEMORY_CHECK_H_
 
+#include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
+
+#include "fsm/codec/types.h"
 
 struct context;
 struct memory_check;
 
+struct memory_report {
+    uint64_t budget_len; /* this node's, or that of the voters' majority if it is smaller */
+    uint64_t used_len;   /* what the whole table costs */
+
+    /* The part of that cost which the node cannot give up. Tombstones count only on a node that
+     * is outgrown. */
+    uint64_t held_len;
+    uint64_t percent; /* `held_len` as a share of the budget */
+
+    /* The voters' majority has so much more memory that tombstones give way too late for this
+     * node. */
+    bool is_outgrown;
+
+    char largest[NAMESPACE_LEN_MAX + 1]; /* the namespace whose leases cost most, or "" */
+    uint64_t largest_len;
+};
+
 struct memory_check *memory_check_create(struct context *context);
 void memory_check_destroy(struct memory_check *check);
 
-/* Compares the settings with the limit every few seconds, since both can change, and logs each new
- * warning. Call it at the end of each iteration of the event loop. */
+/* Returns the least of the machine's memory, the control group's limit and the option `memory`. */
+uint64_t memory_check_find_memory(const struct memory_check *check);
+
+/* Looks at the memory every few seconds, since a limit can change, and logs the start of a warning.
+ * Call it at the end of each iteration of the event loop. */
 void memory_check_turn(struct memory_check *check, uint64_t now_ns);
 
-/* Returns the warning with its way out, or "" if there is none. */
-const char *memory_check_warning(const struct memory_check *check);
+/* Measures the table, which the node must have. The result is valid until the next call. */
+const struct memory_report *memory_check_report(struct memory_check *check);
 
-/* Returns about how many leases and tombstones together fit the memory limit, if the settings allow
- * more than that. Otherwise returns 0. */
-uint64_t memory_check_capacity(const struct memory_check *check);
+/* Returns true if the node cannot give up three quarters of its budget, and then describes that. */
+bool memory_check_warns(struct memory_check *check, char *out_what, size_t what_len);
 
 #endif

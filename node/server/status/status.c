@@ -65,6 +65,7 @@ static unsigned redundancy_left(const struct census *census);
 static bool is_degraded(const struct census *census);
 static uint64_t voters_designed(const struct status_sources *sources);
 static void add_table_counts(const struct fsm *fsm, struct fields *out);
+static void add_memory(const struct memory_report *memory, struct fields *out);
 static void add_table(const struct status_sources *sources, struct fields *out);
 static void add_digest_vote(const struct status_sources *sources, struct fields *out);
 static enum digest_vote_verdict verdict_of(const struct status_sources *sources);
@@ -135,6 +136,7 @@ void status_report(const struct status_sources *sources, struct fields *out_fiel
     service_stats(sources->service, &service);
     fields_add_u64(out_fields, "owners_shared", service.owners_shared);
     fields_add_text(out_fields, "owner_shared", service.owner_shared);
+    fields_add_u64(out_fields, "memory_bytes", dispatch_memory(context->dispatch)->memory_len);
     add_table(sources, out_fields);
     status_add_warnings(sources, out_fields);
 }
@@ -347,6 +349,7 @@ static void add_table_metrics(const struct status_sources *sources, struct field
     }
     struct fsm_stats stats;
     fsm_stats(fsm, &stats);
+    const struct memory_report *memory = memory_check_report(sources->memory_check);
     const struct metric_row rows[] = {
         {"tenure_leases_own", stats.leases_own},
         {"tenure_leases_del", stats.leases_del},
@@ -356,7 +359,10 @@ static void add_table_metrics(const struct status_sources *sources, struct field
         {"tenure_permits", stats.permits},
         {"tenure_tickets", stats.tickets},
         {"tenure_table_bytes", stats.memory_len},
-        {"tenure_table_capacity", memory_check_capacity(sources->memory_check)},
+        {"tenure_memory_budget_bytes", memory->budget_len},
+        {"tenure_memory_used_bytes", memory->used_len},
+        {"tenure_memory_held_bytes", memory->held_len},
+        {"tenure_memory_largest_bytes", memory->largest_len},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
@@ -548,6 +554,7 @@ static void add_table(const struct status_sources *sources, struct fields *out)
     add_digest_vote(sources, out);
     if (status_counted_table(sources) != NULL) {
         add_table_counts(fsm, out);
+        add_memory(memory_check_report(sources->memory_check), out);
     }
 }
 
@@ -567,6 +574,16 @@ static void add_table_counts(const struct fsm *fsm, struct fields *out)
     fields_add_u64(out, "origins", stats.origins);
     fields_add_u64(out, "outcomes_unconfirmed", stats.outcomes);
     fields_add_u64(out, "table_bytes", stats.memory_len);
+}
+
+static void add_memory(const struct memory_report *memory, struct fields *out)
+{
+    fields_add_u64(out, "memory_budget_bytes", memory->budget_len);
+    fields_add_u64(out, "memory_used_bytes", memory->used_len);
+    fields_add_u64(out, "memory_held_bytes", memory->held_len);
+    fields_add_u64(out, "memory_held_percent", memory->percent);
+    fields_add_text(out, "memory_largest_namespace", memory->largest);
+    fields_add_u64(out, "memory_largest_bytes", memory->largest_len);
 }
 
 /* Adds the result of the last comparison of the replicas' state digests (hashes of the lease table)

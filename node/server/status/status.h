@@ -20,7 +20,7 @@ struct status_sources {
     struct api *api;
     const struct api_port *api_port; /* NULL: there is no network port */
     const struct event_notes *event_notes;
-    const struct memory_check *memory_check;
+    struct memory_check *memory_check;
     const struct secret_files *secret_files; /* NULL while the node starts or stops */
     struct service *service;
     const struct call_meter *meter;

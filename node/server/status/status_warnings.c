@@ -137,8 +137,11 @@ static const struct warning warnings[] = {
             "That option sets the number of voters only for a new cluster. Run the command above, "
             "or shorten --bootstrap-expect and --join."),
     WARNING("memory_limit", detect_memory_limit,
-            "If the table fills, the kernel kills every voter with that limit. `tenure cluster set "
-            "NAME N` lowers a setting. Long keys and metadata need more: see sizing.md."),
+            "Near 90% of the voters' budget the leader refuses new leases in the largest "
+            "namespace, and at 100% in all. If a program leaks leases, stop it, and release them "
+            "or run `tenure purge --namespace NAME`, which ends every lease there. `tenure access "
+            "quota NAME --leases N` limits a namespace. Otherwise raise the memory limit or the "
+            "option `memory` of each voter and standby: see sizing.md."),
     WARNING("twin", detect_twin,
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
@@ -344,8 +347,7 @@ static bool detect_voters_fewer(const struct status_sources *sources, char out_w
 
 static bool detect_memory_limit(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    (void)snprintf(out_what, WHAT_LEN, "%s", memory_check_warning(sources->memory_check));
-    return out_what[0] != '\0';
+    return memory_check_warns(sources->memory_check, out_what, WHAT_LEN);
 }
 
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN])

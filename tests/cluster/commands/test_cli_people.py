@@ -29,6 +29,7 @@ def case_cli_terminal():
         check(len(json.loads(show("list", "--json")[1])["leases"]) == 2, "--json at a terminal")
         expect(show("status", "--all"), 0, r"^leases_own: 2$")
         expect(show("status"), 0, r"^Leases   2 held")
+        expect(show("status"), 0, r"^Memory   0% of a budget of \d+ MiB; the largest namespace is ")
         for variables, coloured in (({"NO_COLOR": ""}, True), ({}, False),
                                     ({"NO_COLOR": "", "TERM": "dumb"}, False)):
             check(("\x1b" in show("status", **variables)[1]) == coloured, f"colour: {variables}")

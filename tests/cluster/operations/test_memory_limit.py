@@ -1,12 +1,13 @@
-"""A node warns if the settings let its table outgrow the memory limit of its control group."""
+"""A node finds its memory, shows the share of its budget, and warns with a way out."""
 import pathlib
-import re
+import socket
 import subprocess
 
 import pytest
 
-from harness import Cluster, Skip, check, wait_until
-from node_reports import metric, wait_for_problems
+from harness import Cluster, Skip, check, free_port, wait_until
+from leaks import LEAK, SMALL, leak_to, leak_until_refused
+from node_reports import lines_of, metric, wait_for_problems
 
 MIB = 1 << 20
 V1 = "memory.limit_in_bytes"
@@ -40,45 +41,117 @@ def show_limit(node, layout):
     return tree / lowest
 
 
-def wait_for_warning(node):
-    return wait_until(lambda: node.status().get("warning_memory_limit"), "a warning", pause_s=0.1)
-
-
-def wait_for_its_end(node):
+def wait_for_no_warning(node):
     wait_until(lambda: metric(node, "warning_memory_limit") == 0, "no warning", pause_s=0.1)
-    check(metric(node, "table_capacity") == 0, "the alert on the table's memory could still fire")
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
 def case_memory_limit_raised(layout):
-    """The lowest limit counts, and the size that the warning names ends it without a restart."""
+    """The lowest limit counts, and a new limit needs no restart."""
     with Cluster(1, ready=False) as cluster:
         [node] = cluster.nodes
         limit = show_limit(node, layout)
         cluster.start()
-        warning = wait_for_warning(node)
-        check("limit is 128 MiB" in warning, warning)
-        limit.write_text(str(int(re.search(r"about (\d+) MiB", warning)[1]) * MIB))
-        wait_for_its_end(node)
+        status = node.status()
+        check((status["memory_bytes"], status["memory_budget_bytes"]) == (128 * MIB, 64 * MIB),
+              status)
+        check("memory_mib=128" in lines_of(node, "started")[0], "the log names the memory")
+        limit.write_text(str(400 * MIB))
+        wait_until(lambda: metric(node, "memory_budget_bytes") == 336 * MIB, "the new budget",
+                   pause_s=0.1)
 
 
-def case_memory_settings_lowered():
-    """The log, doctor and a metric tell, the nodes stay ready, and the advice ends the warning."""
-    with Cluster(ready=False) as cluster:
+def case_memory_option_too_small():
+    with Cluster(1, ready=False) as cluster:
+        [node] = cluster.nodes
+        for size, is_valid in ("16383KiB", False), ("1B", False), ("16MiB", True), ("0B", True):
+            done = subprocess.run([*node.command(None), "--memory", size, "--check-config"],
+                                  capture_output=True, text=True, timeout=30, check=False)
+            check((done.returncode == 0) == is_valid, f"{size}: {done.stderr}")
+            check(is_valid or "must be at least 16MiB" in done.stderr, done.stderr)
+
+
+def case_memory_warning_and_its_way_out():
+    """The log, doctor and the metrics tell, the nodes stay ready, and the advice ends it."""
+    with Cluster(options=SMALL) as cluster:
+        leader = cluster.leader()
+        leak_to(leader, 3, ns="neighbour")
+        leak_to(leader, 72)
+        check(metric(leader, "warning_memory_limit") == 0, "a warning below three quarters")
+        leak_to(leader, 75)
         for node in cluster.nodes:
-            show_limit(node, "v2_container")
-        cluster.start()
-        for node in cluster.nodes:
-            warning = wait_for_warning(node)
-            wait_for_problems(cluster, node, ("memory_limit", warning))
-            check(metric(node, "warning_memory_limit") == 1, "the metric")
-            check(f" {metric(node, 'table_capacity'):.0f} together" in warning, "the capacity")
+            advice = wait_for_problems(cluster, node, ("memory_limit", "budget of 8 MiB", LEAK))
+            check(node.status()["memory_largest_namespace"] == LEAK, node.status())
+            held = metric(node, "memory_held_bytes")
+            check(5 * MIB < metric(node, "memory_largest_bytes") < held < 7 * MIB, "the metrics")
             code, _, error = cluster.cli(node, "status", "--ready", "--redundant", "--wait", "20s")
             check(code == 0, f"probes and the preStop hook would fail: {error}")
-            wait_until(lambda: node.tail(1000).count(warning) == 1, "one line in the log")
-        half = int(re.search(r"(\d+) together", warning)[1]) // 2
-        for setting in ("leases_max", "tombstones_max"):
-            code, _, error = cluster.cli(node, "cluster", "set", setting, str(half))
+            wait_until(lambda n=node: len(lines_of(n, "memory_limit")) == 1, "one line in the log")
+        for command in "access quota NAME --leases N", "purge --namespace NAME":
+            check(f"`tenure {command}`" in advice["memory_limit"], advice)
+            words = [{"NAME": LEAK, "N": "100"}.get(word, word) for word in command.split()]
+            code, _, error = cluster.cli(leader, *words)
             check(code == 0, error)
         for node in cluster.nodes:
-            wait_for_its_end(node)
+            wait_for_no_warning(node)
+
+
+def end_leases_until(node, used_len):
+    """Locks and releases new keys until their tombstones cost so much."""
+    with node.api(30) as api:
+        for batch in range(1000):
+            if api.status()["memory_used_bytes"] > used_len:
+                return
+            keys = [f"{batch}-{number}-{'k' * 200}" for number in range(200)]
+            api.many("claim", keys, owner=f"owner-{batch}", ttl_ms=60_000)
+            api.many("release", keys, owner=f"owner-{batch}")
+    check(False, "the tombstones do not grow")
+
+
+@pytest.mark.parametrize(("memory", "warns"), [("17MiB", False), ("64MiB", True)])
+def case_memory_tombstones_warn_only_a_far_smaller_voter(memory, warns):
+    """Tombstones give way at seven eighths of the majority's budget, which may be too late."""
+    with Cluster(ready=False) as cluster:
+        small, *others = cluster.nodes
+        small.options = list(SMALL)
+        for node in others:
+            node.options = ["--memory", memory]
+        cluster.start()
+        end_leases_until(others[0], 6.4 * MIB)
+        wait_until(lambda: metric(small, "memory_used_bytes") > 6.2 * MIB, "the voter catches up")
+        check(metric(small, "memory_budget_bytes") == 8 * MIB, "its own budget counts")
+        warning = small.status().get("warning_memory_limit", "")
+        check("does not protect this node" in warning if warns else not warning, warning)
+        for node in others:
+            wait_for_no_warning(node)
+
+
+def case_memory_larger_voter_shows_the_majoritys_budget():
+    with Cluster(ready=False) as cluster:
+        large, *others = cluster.nodes
+        for node in others:
+            node.options = list(SMALL)
+        cluster.start()
+        wait_until(lambda: metric(large, "memory_budget_bytes") == 8 * MIB, "the smaller budget")
+
+
+def case_memory_refusal_names_the_namespace():
+    """The longest name arrives uncut through a follower, at the command line and the Redis port."""
+    with Cluster(ready=False, options=SMALL) as cluster:
+        for node in cluster.nodes:
+            node.redis_port = free_port()
+            node.options = ["--redis", f"127.0.0.1:{node.redis_port}"]
+        cluster.start()
+        leak_until_refused(cluster.leader())
+        node = cluster.followers()[0]
+        key = "k" * 250
+        for keys in [key], [key, key + "2"]:
+            code, out, error = cluster.cli(node, "claim", *keys, "--namespace", LEAK,
+                                           "--owner", "o" * 120, "--ttl", "1m")
+            check(code == 3 and f"namespace {LEAK} takes" in error, f"{code}: {out}{error}")
+            check("cluster set" not in error, error)
+        leak_until_refused(node, ns="other")
+        with socket.create_connection(("127.0.0.1", node.redis_port), 20) as link:
+            link.sendall(f"SET {key} {'v' * 100} NX PX 60000\r\n".encode())
+            line = link.makefile().readline()
+        check(line.startswith("-TRYAGAIN") and LEAK in line and "says more)" in line, line)

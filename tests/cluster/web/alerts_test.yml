@@ -390,47 +390,44 @@ tests:
         eval_time: 10m
         exp_samples: []
 
-  - name: TenureTableOutgrowsMemory fires (81 of 100)
+  - name: TenureTableOutgrowsMemory fires (86 of 100)
     interval: 1m
     input_series:
-      - {series: 'tenure_leases{instance="a",state="own"}', values: 1x20}
-      - {series: 'tenure_tombstones{instance="a"}', values: 80x20}
-      - {series: 'tenure_table_capacity{instance="a"}', values: 100x20}
+      - {series: 'tenure_memory_held_bytes{instance="a"}', values: 86x20}
+      - {series: 'tenure_memory_budget_bytes{instance="a"}', values: 100x20}
     promql_expr_test:
       - expr: count(ALERTS{alertname="TenureTableOutgrowsMemory",alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{}', value: 1}]
 
-  - name: TenureTableOutgrowsMemory fires (81 former owners of one key)
+  - name: TenureTableOutgrowsMemory fires (one node is smaller)
     interval: 1m
     input_series:
-      - {series: 'tenure_leases{instance="a",state="own"}', values: 0x20}
-      - {series: 'tenure_tombstones{instance="a"}', values: 1x20}
-      - {series: 'tenure_owners{instance="a"}', values: 81x20}
-      - {series: 'tenure_table_capacity{instance="a"}', values: 100x20}
+      - {series: 'tenure_memory_held_bytes{instance="a"}', values: 86x20}
+      - {series: 'tenure_memory_budget_bytes{instance="a"}', values: 1000x20}
+      - {series: 'tenure_memory_held_bytes{instance="b"}', values: 86x20}
+      - {series: 'tenure_memory_budget_bytes{instance="b"}', values: 100x20}
     promql_expr_test:
       - expr: count(ALERTS{alertname="TenureTableOutgrowsMemory",alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{}', value: 1}]
 
-  - name: TenureTableOutgrowsMemory is silent (80 of 100)
+  - name: TenureTableOutgrowsMemory is silent (85 of 100)
     interval: 1m
     input_series:
-      - {series: 'tenure_leases{instance="a",state="own"}', values: 1x20}
-      - {series: 'tenure_tombstones{instance="a"}', values: 79x20}
-      - {series: 'tenure_owners{instance="a"}', values: 80x20}
-      - {series: 'tenure_table_capacity{instance="a"}', values: 100x20}
+      - {series: 'tenure_memory_held_bytes{instance="a"}', values: 85x20}
+      - {series: 'tenure_memory_budget_bytes{instance="a"}', values: 100x20}
     promql_expr_test:
       - expr: count(ALERTS{alertname="TenureTableOutgrowsMemory",alertstate="firing"})
         eval_time: 10m
         exp_samples: []
 
-  - name: TenureTableOutgrowsMemory is silent (a full table fits)
+  - name: TenureTableOutgrowsMemory is silent (tombstones fill the budget)
     interval: 1m
     input_series:
-      - {series: 'tenure_leases{instance="a",state="own"}', values: 1x20}
-      - {series: 'tenure_tombstones{instance="a"}', values: 80x20}
-      - {series: 'tenure_table_capacity{instance="a"}', values: 0x20}
+      - {series: 'tenure_memory_held_bytes{instance="a"}', values: 1x20}
+      - {series: 'tenure_memory_used_bytes{instance="a"}', values: 88x20}
+      - {series: 'tenure_memory_budget_bytes{instance="a"}', values: 100x20}
     promql_expr_test:
       - expr: count(ALERTS{alertname="TenureTableOutgrowsMemory",alertstate="firing"})
         eval_time: 10m

@@ -244,3 +244,11 @@ def case_dashboard_takes_no_lock_for_a_semaphore() -> None:
         browser.wait_for("td.key", "other")
         browser.press("/", "rw", "ENTER")
         browser.wait_for_all("td.key button", [*locks, "writer"])
+
+
+def case_dashboard_shows_the_memory_budget() -> None:
+    with open_dashboard() as (browser, _, _, api):
+        browser.wait_for("#summary", "Memory is at 0% of a budget of ")
+        api.claim("k", ns="small", owner="a", ttl_ms=HOUR_MS)
+        api.many("claim", ["a", "b", "c"], ns="large", owner="a", ttl_ms=HOUR_MS)
+        browser.wait_for("#summary", "MiB, and the largest namespace is large.")

@@ -1,6 +1,8 @@
 // The verdict at the top. The node judges; this only words its status and lists its findings.
-import { $, clockTime, html, plural, setChildren, setText, visible } from "./common.js";
+import { $, clockTime, exact, html, plural, setChildren, setText, visible } from "./common.js";
 import { nameOf } from "./cluster.js";
+
+const MIB = 1048576n;
 
 function show(tone, verdict, summary) {
   $("health").dataset.tone = tone;
@@ -29,6 +31,12 @@ function describe({ status, members }) {
   if (status.write && status.voters !== "0") {
     sentences.push(status.redundancy_left === "0" ? "The cluster cannot afford to lose a voter."
       : `The cluster can lose ${plural(status.redundancy_left, "voter")} and keep serving.`);
+  }
+  if (status.memory_held_percent !== undefined) {
+    const budget = exact(BigInt(status.memory_budget_bytes) / MIB);
+    const largest = status.memory_largest_namespace;
+    sentences.push(`Memory is at ${status.memory_held_percent}% of a budget of ${budget} MiB` +
+      (largest ? `, and the largest namespace is ${largest}.` : "."));
   }
   return sentences.join(" ");
 }
