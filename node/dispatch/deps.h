@@ -8,6 +8,7 @@
 #include "node/dispatch/memory/memory_control.h"
 #include "node/dispatch/order/predecessors.h"
 #include "node/membership/view.h"
+#include "node/os/client_memory.h"
 #include "node/router/router.h"
 
 struct dispatch_deps {
@@ -22,6 +23,7 @@ struct dispatch_deps {
      * is valid only until any of them decodes another. */
     struct proto_decoder *decoder;
     struct dispatch_stats *stats;
+    struct client_memory *client_memory;
 };
 
 #endif

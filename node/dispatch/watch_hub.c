@@ -27,12 +27,15 @@ struct watch_hub {
     struct watchers *watchers;
     uint64_t watched_ns; /* when a watch was last open or requested */
     uint64_t takeovers_until_ns;
+    size_t counted_len; /* the bytes of the history, as counted in client_memory */
     /* No entry after this one has changed a lease of the local table; 0 before the first entry. So
      * a history that begins later can begin here. */
     uint64_t changed_index;
 };
 
 static bool is_watched(const struct watch_hub *hub);
+static enum watch_step next_step(struct watch_hub *hub, struct watch_part *out_part);
+static void count_history(struct watch_hub *hub);
 static void record(struct watch_hub *hub, uint64_t index, const struct changes *changes);
 static void begin_history(struct watch_hub *hub);
 static enum status may_watch(struct watch_hub *hub);
@@ -49,6 +52,7 @@ struct watch_hub *watch_hub_create(const struct dispatch_deps *deps,
 
 void watch_hub_destroy(struct watch_hub *hub)
 {
+    client_memory_remove(hub->deps.client_memory, CLIENT_USE_LASTING, hub->counted_len);
     watchers_destroy(hub->watchers);
     free(hub);
 }
@@ -155,8 +159,7 @@ bool watch_hub_turn(struct watch_hub *hub)
     uint64_t end_ns = view_clock_ns(hub->deps.view) + TURN_NS;
     struct watch_part part;
     enum watch_step step;
-    while ((step = watchers_next(hub->watchers, view_now_ns(hub->deps.view), &part)) !=
-           WATCH_STEP_NONE) {
+    while ((step = next_step(hub, &part)) != WATCH_STEP_NONE) {
         carry(hub, step, &part);
         if (view_clock_ns(hub->deps.view) >= end_ns) {
             unfinished = true;
@@ -169,6 +172,7 @@ bool watch_hub_turn(struct watch_hub *hub)
         watchers_destroy(hub->watchers);
         hub->watchers = NULL;
     }
+    count_history(hub);
     return unfinished;
 }
 
@@ -192,8 +196,24 @@ static bool is_watched(const struct watch_hub *hub)
     return stats.watchers > 0;
 }
 
+static enum watch_step next_step(struct watch_hub *hub, struct watch_part *out_part)
+{
+    watchers_set_scarce(hub->watchers,
+                        !client_memory_has_room(hub->deps.client_memory, CLIENT_USE_OUTPUT));
+    return watchers_next(hub->watchers, view_now_ns(hub->deps.view), out_part);
+}
+
+static void count_history(struct watch_hub *hub)
+{
+    struct watchers_stats stats;
+    watch_hub_stats(hub, &stats);
+    client_memory_recount(hub->deps.client_memory, CLIENT_USE_LASTING, &hub->counted_len,
+                          stats.history_len);
+}
+
 static void record(struct watch_hub *hub, uint64_t index, const struct changes *changes)
 {
+    watchers_limit_history(hub->watchers, hub->deps.client_memory->len_max / 4);
     watchers_applied(hub->watchers, index, changes);
     for (uint32_t i = 0; i < changes_count(changes); i++) {
         if (changes_get(changes, i).kind == CHANGE_KIND_TRANSFERRED) {

@@ -14,6 +14,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/status.h"
 
+struct client_memory;
 struct uv_loop_s;
 struct loop;
 struct loop_timer;
@@ -24,6 +25,9 @@ NODISCARD enum status loop_create(struct loop **out_loop);
 void loop_destroy(struct loop *loop);
 
 struct uv_loop_s *loop_uv(struct loop *loop);
+
+/* Returns the count of the memory that is kept for all clients whom this loop serves. */
+struct client_memory *loop_client_memory(struct loop *loop);
 
 /* Returns the cached time, as read at this wake-up or by the last loop_refresh_ns. The timers and
  * end-of-iteration callbacks of one loop iteration see the same value. */

@@ -17,6 +17,11 @@
  * 1/PROGRESS_PER of the change history's capacity has been added, so that it can still resume. */
 #define PROGRESS_PER 4u
 
+/* While memory is scarce, a part ends once it has about this many bytes. Each change counts with
+ * its names and CHANGE_HEAD_LEN. */
+#define SCARCE_PART_LEN 4096u
+#define CHANGE_HEAD_LEN 96u
+
 struct history_entry {
     uint64_t index;
     uint32_t count; /* number of changes, at least 1 */
@@ -63,6 +68,8 @@ struct watchers {
     uint64_t next;
     uint64_t count_total; /* changes ever added, including those dropped since */
     uint64_t len_total;
+    uint64_t history_len_max;
+    bool is_scarce;
 
     struct list busy;
     struct list idle;
@@ -74,6 +81,8 @@ struct watchers {
 
 static struct history_entry **entry_slot(struct watchers *watchers, uint64_t number);
 static size_t entry_len(const struct changes *changes);
+static size_t names_len(const struct change *change);
+static bool is_backlogged(const struct watchers *watchers, const struct watch_reader *reader);
 static struct history_entry *entry_create(uint64_t index, const struct changes *changes,
                                           size_t len);
 static struct slice keep_name(uint8_t **names, struct slice name);
@@ -92,6 +101,7 @@ struct watchers *watchers_create(void)
     struct watchers *watchers = xcalloc(1, sizeof *watchers);
     watchers->first = 1;
     watchers->next = 1;
+    watchers->history_len_max = WATCHERS_HISTORY_LEN_MAX;
     list_init(&watchers->busy);
     list_init(&watchers->idle);
     list_init(&watchers->full);
@@ -121,6 +131,16 @@ void watchers_backdate(struct watchers *watchers, uint64_t index)
     watchers->since_index = min_u64(watchers->since_index, index + 1);
 }
 
+void watchers_limit_history(struct watchers *watchers, size_t len_max)
+{
+    watchers->history_len_max = min_u64(len_max, WATCHERS_HISTORY_LEN_MAX);
+}
+
+void watchers_set_scarce(struct watchers *watchers, bool is_scarce)
+{
+    watchers->is_scarce = is_scarce;
+}
+
 void watchers_applied(struct watchers *watchers, uint64_t index, const struct changes *changes)
 {
     CHECK(index > watchers->last_index);
@@ -130,12 +150,12 @@ void watchers_applied(struct watchers *watchers, uint64_t index, const struct ch
         return;
     }
     size_t len = entry_len(changes);
-    if (count > WATCHERS_HISTORY_MAX || len > WATCHERS_HISTORY_LEN_MAX) {
+    if (count > WATCHERS_HISTORY_MAX || len > watchers->history_len_max) {
         forget_all(watchers, index + 1);
         return;
     }
     while (watchers->stats.history + count > WATCHERS_HISTORY_MAX ||
-           watchers->stats.history_len + len > WATCHERS_HISTORY_LEN_MAX) {
+           watchers->stats.history_len + len > watchers->history_len_max) {
         forget_first(watchers);
     }
     *entry_slot(watchers, watchers->next) = entry_create(index, changes, len);
@@ -238,7 +258,7 @@ void watchers_sent(struct watchers *watchers, struct watch_reader *reader, size_
                    uint64_t now_ns)
 {
     reader->unread_len += len;
-    if (reader->unread_len > WATCHERS_BACKLOG_LEN_MAX && !list_linked(&reader->full)) {
+    if (is_backlogged(watchers, reader) && !list_linked(&reader->full)) {
         reader->full_ns = now_ns;
         list_append(&watchers->full, &reader->full);
     }
@@ -253,7 +273,7 @@ void watchers_written(struct watchers *watchers, struct watch_reader *reader, si
         return;
     }
     list_remove(&reader->full);
-    if (reader->unread_len > WATCHERS_BACKLOG_LEN_MAX) {
+    if (is_backlogged(watchers, reader)) {
         reader->full_ns = now_ns;
         list_append(&watchers->full, &reader->full);
         return;
@@ -331,10 +351,19 @@ static size_t entry_len(const struct changes *changes)
     size_t len = sizeof(struct history_entry);
     for (uint32_t i = 0; i < changes_count(changes); i++) {
         struct change change = changes_get(changes, i);
-        len += sizeof change + change.ns.len + change.key.len + change.owner.len +
-               change.previous_owner.len;
+        len += sizeof change + names_len(&change);
     }
     return len;
+}
+
+static size_t names_len(const struct change *change)
+{
+    return change->ns.len + change->key.len + change->owner.len + change->previous_owner.len;
+}
+
+static bool is_backlogged(const struct watchers *watchers, const struct watch_reader *reader)
+{
+    return reader->unread_len > (watchers->is_scarce ? 0 : WATCHERS_BACKLOG_LEN_MAX);
 }
 
 static struct history_entry *entry_create(uint64_t index, const struct changes *changes, size_t len)
@@ -423,11 +452,15 @@ static void wake_idle(struct watchers *watchers)
 static uint32_t look(struct watchers *watchers, struct watcher *watcher, uint32_t *budget)
 {
     uint32_t count = 0;
-    while (watcher->at < watchers->next && count<WATCHERS_PART_MAX && * budget> 0) {
+    size_t len = 0;
+    size_t len_max = watchers->is_scarce ? SCARCE_PART_LEN : SIZE_MAX;
+    while (*budget > 0 && watcher->at < watchers->next && count < WATCHERS_PART_MAX &&
+           len < len_max) {
         const struct history_entry *entry = *entry_slot(watchers, watcher->at);
         const struct change *change = &entry->changes[watcher->place];
         if (entry->index >= watcher->from_index && is_for(watcher, change)) {
             watchers->part[count++] = *change;
+            len += CHANGE_HEAD_LEN + names_len(change);
         }
         watcher->place++;
         if (watcher->place == entry->count) {
@@ -451,7 +484,7 @@ static bool wants_progress(const struct watchers *watchers, const struct watcher
 {
     return !watcher->sent ||
            watchers->count_total - watcher->sent_count >= WATCHERS_HISTORY_MAX / PROGRESS_PER ||
-           watchers->len_total - watcher->sent_len >= WATCHERS_HISTORY_LEN_MAX / PROGRESS_PER;
+           watchers->len_total - watcher->sent_len >= watchers->history_len_max / PROGRESS_PER;
 }
 
 static void notify(struct watchers *watchers, struct watcher *watcher, uint32_t count,

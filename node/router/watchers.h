@@ -120,6 +120,13 @@ void watchers_begin(struct watchers *watchers, const struct cluster_identity *cl
  * resume from there. */
 void watchers_backdate(struct watchers *watchers, uint64_t index);
 
+/* Lowers the most bytes that the history may take below WATCHERS_HISTORY_LEN_MAX. It shrinks when
+ * the next changes are added. */
+void watchers_limit_history(struct watchers *watchers, size_t len_max);
+
+/* While memory is scarce, parts are small, and a reader's backlog is full with one of them. */
+void watchers_set_scarce(struct watchers *watchers, bool is_scarce);
+
 /* Adds a copy of the changes of an applied log entry to the history; there may be none. `index`
  * must be larger than in the previous call. */
 void watchers_applied(struct watchers *watchers, uint64_t index, const struct changes *changes);

@@ -28,7 +28,11 @@ static void hand_over(struct http_request *request);
 void connection_on_listener(void *ctx)
 {
     struct http *http = ctx;
-    if (http->stats.connections >= http->connections_max) {
+    bool lacks_memory =
+        !client_memory_admits_connection(http->memory,
+                                         http->stats.connections * (size_t)CONNECTION_MEMORY_LEN) &&
+        http_oldest(http) != NULL; /* a probe must get in even so */
+    if (http->stats.connections >= http->connections_max || lacks_memory) {
         http_poll(http, &http->listener, 0); /* until connection_free() has made room */
         struct http_request *oldest = http_oldest(http);
         if (oldest != NULL) {
@@ -99,6 +103,7 @@ void connection_free(struct http_request *request)
     list_remove(&request->link);
     free(request);
     http->stats.connections--;
+    client_memory_remove_connection(http->memory, (size_t)CONNECTION_MEMORY_LEN);
     if (!http->is_closing) {
         http_poll(http, &http->listener, EPOLLIN);
     }
@@ -118,6 +123,7 @@ static void open_connection(struct http *http, int fd)
     buf_init(&request->backlog, HTTP_BACKLOG_LEN_MAX);
     close_on_fork_add(fd);
     http->stats.connections++;
+    client_memory_add_connection(http->memory, (size_t)CONNECTION_MEMORY_LEN);
     request_enter(request, REQUEST_STATE_READING);
     http_poll(http, &request->socket, EPOLLIN);
 }

@@ -19,11 +19,7 @@
 #include "node/api/port/listener.h"
 #include "node/os/close_on_fork.h"
 
-/* The memory that libmicrohttpd gets for each connection. It reads the request into one half. The
- * other half holds a copy of the cookies, about 64 bytes for each field, and the headers of the
- * reply. */
-#define CONNECTION_MEMORY_LEN (4u * HTTP_HEAD_LEN_MAX)
-#define ROUTES_NS_PER_TURN    (NS_PER_MS / 2)
+#define ROUTES_NS_PER_TURN (NS_PER_MS / 2)
 
 /* The time in each turn for accepting and for TLS, of which each handshake costs a signature. */
 #define SOCKETS_NS_PER_TURN NS_PER_MS
@@ -53,6 +49,7 @@ enum status http_open(struct loop *loop, const struct http_config *config,
     CHECK(config->descriptors_max >= 2);
     struct http *http = xcalloc(1, sizeof *http);
     http->loop = loop;
+    http->memory = loop_client_memory(loop);
     http->descriptors_max = config->descriptors_max;
     http->connections_max = (uint32_t)min_u64(config->descriptors_max, HTTP_CONNECTIONS_MAX);
     http->accept_ns = UINT64_MAX;
@@ -281,6 +278,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
         stream_ping(first_of(&http->streams));
     }
     run_routes(http);
+    uint64_t stall_ns = request_drop_stalled(http);
     if (http->has_work) {
         run_daemon(http);
     }
@@ -290,6 +288,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
                    MHD_get_timeout(http->daemon, &wait_ms) == MHD_YES;
     uint64_t at_ns = min_u64(first_deadline_ns(&http->timed), first_deadline_ns(&http->streams));
     at_ns = min_u64(at_ns, min_u64(first_deadline_ns(&http->idle), http->accept_ns));
+    at_ns = min_u64(at_ns, stall_ns);
     loop_timer_set(http->timer, goes_on ? loop_now_ns(http->loop) : at_ns);
 }
 

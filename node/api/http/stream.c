@@ -17,6 +17,9 @@
 /* The limit on the backlogs of all streams together. */
 #define BACKLOGS_LEN_MAX (64 * (size_t)HTTP_BACKLOG_LEN_MAX)
 
+/* The backlog that a page's stream may have even when the node is short of memory. */
+#define PAGE_BACKLOG_LEN_MIN (64 * KIB)
+
 static bool has_room_for_stream(struct http *http);
 static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max);
 
@@ -55,7 +58,12 @@ void http_stream_write(struct http_request *request, struct slice events)
     size_t len_before = request->backlog.len;
     buf_append(&request->backlog, events.base, events.len);
     http->backlogs_len += request->backlog.len - len_before;
-    if (buf_overflown(&request->backlog) || http->backlogs_len > BACKLOGS_LEN_MAX) {
+    client_memory_add(http->memory, CLIENT_USE_OUTPUT, request->backlog.len - len_before);
+    client_memory_fit_socket(http->memory, request->client_fd, &request->socket_len);
+    /* The dispatcher paces the streams of held requests, but nothing paces those of pages. */
+    bool lacks_memory = !request->is_held && len_before > PAGE_BACKLOG_LEN_MIN &&
+                        !client_memory_has_room(http->memory, CLIENT_USE_OUTPUT);
+    if (lacks_memory || buf_overflown(&request->backlog) || http->backlogs_len > BACKLOGS_LEN_MAX) {
         http->stats.dropped++;
         request_drop(request);
     } else {
@@ -132,6 +140,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max)
     memcpy(out, request->backlog.base, len);
     buf_consume(&request->backlog, len);
     request->http->backlogs_len -= len;
+    client_memory_remove(request->http->memory, CLIENT_USE_OUTPUT, len);
     if (request->backlog.len == 0) { /* an idle stream keeps no memory from a burst */
         buf_deinit(&request->backlog);
         buf_init(&request->backlog, HTTP_BACKLOG_LEN_MAX);

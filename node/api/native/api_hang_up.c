@@ -26,6 +26,7 @@ void api_direct_expect_sockets(struct api *api)
 
 void api_find_hang_ups(struct api *api)
 {
+    api_start_large(api); /* before the dispatcher gives their room to large reads */
     /* Those who have hung up get no later turn, so their messages have a budget of their own. */
     api->turn_messages = 0;
     if (api->has_socket_input) {
@@ -67,6 +68,7 @@ void api_conn_on_closing(struct port_client *client)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     conn->written = conn_written(client->conn);
+    api_conn_leave_queue(conn);
     if (!list_linked(&conn->hung_up)) {
         list_append(&conn->api->hung_up, &conn->hung_up);
     }

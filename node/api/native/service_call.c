@@ -103,8 +103,11 @@ void call_answer(struct service_call *call, const struct proto_reply *reply)
     proto_encode_reply(reply, &service->reply);
     CHECK(!buf_overflown(&service->reply));
     call_forget_request(call); /* a reply may have to wait for a slow reader */
-    api_call_keep(service->api, &call->api, sizeof *call);
+    api_call_keep(service->api, &call->api, call_len(call));
     api_call_reply(service->api, &call->api, buf_slice(&service->reply));
+    if (service->reply.cap > loop_client_memory(service->config.loop)->len_max / 8) {
+        buf_deinit(&service->reply);
+    }
 }
 
 void call_answer_error(struct service_call *call, enum status status, const char *detail,

@@ -40,6 +40,7 @@ void call_watch(struct service_call *call)
     }
     call_forget_request(call); /* the stream may last indefinitely, and needs only the id */
     api_call_keep(service->api, &call->api, sizeof *call);
+    api_call_note_lasting(service->api, &call->api);
     list_init(&subscription->link);
     list_append(&service->subscriptions, &subscription->link);
 }
@@ -120,6 +121,7 @@ static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct wat
     message->subscriber = subscription;
     message->sent_len = service->reply.len + sizeof *message;
     api_call_begin(subscription->call->api.conn, &message->api);
+    api_call_keep(service->api, &message->api, sizeof *message);
     api_call_reply(service->api, &message->api, buf_slice(&service->reply));
     return message->sent_len;
 }

@@ -69,6 +69,7 @@ static void on_job_done(struct lua_job *job, const struct lua_message *answer);
 static void on_refusal(struct resp_caller *session_caller);
 static void on_port_closed(void *ctx);
 static void bound_input(struct client *client);
+static size_t retained_len_max(const struct resp_clients *clients);
 static void flush_client(struct client *client);
 static void write_replies(struct client *client);
 static void on_written(struct port_client *base, uint64_t position);
@@ -462,18 +463,25 @@ static void bound_input(struct client *client)
                  session->caller.eval.command.cap;
     bool grew = cap > max_u64(client->input_cap, CONN_SMALL_LEN);
     clients->input_cap = clients->input_cap - client->input_cap + cap;
-    client->input_cap = cap;
+    client_memory_recount(port_pool(clients->port)->memory, CLIENT_USE_SMALL_CALLS,
+                          &client->input_cap, cap);
     if (list_linked(&client->base.wait_links[PORT_WAIT_LOGIN]) && !client->revoked &&
         client->base.received_len > RESP_UNAUTHENTICATED_LEN_MAX) {
         write_replies(client);
         port_client_drop(&client->base, "too many bytes without the password");
-    } else if (grew && clients->input_cap > RESP_RETAINED_LEN_MAX) {
+    } else if (grew && clients->input_cap > retained_len_max(clients)) {
         port_client_drop(&client->base, "all connections together keep too much input");
     } else if (len >= RESP_COMMAND_LEN_MAX) {
         conn_pause(client->base.conn);
     } else {
         conn_read(client->base.conn);
     }
+}
+
+/* The limit on the input of all connections, and also that on their output. */
+static size_t retained_len_max(const struct resp_clients *clients)
+{
+    return min_u64(RESP_RETAINED_LEN_MAX, port_pool(clients->port)->memory->len_max / 4);
 }
 
 /* Writes the client's replies, and closes the connection if it has finished. A session that was
@@ -492,7 +500,7 @@ static void flush_client(struct client *client)
         return;
     }
     bool written = client->base.broken || conn_output_len(client->base.conn) == 0;
-    if (!written && port_pool(clients->port)->output_len > RESP_RETAINED_LEN_MAX) {
+    if (!written && port_pool(clients->port)->output_len > retained_len_max(clients)) {
         port_client_drop(&client->base, "all connections together leave too many replies unread");
     } else if (written && client->next == RESP_NEXT_END && client->session.fault != NULL) {
         port_client_drop(&client->base, client->session.fault);
@@ -585,5 +593,6 @@ static void on_closed(struct port_client *base)
 {
     struct client *client = CONTAINER_OF(base, struct client, base);
     client->clients->input_cap -= client->input_cap;
+    client_memory_remove(port_pool(base->port)->memory, CLIENT_USE_SMALL_CALLS, client->input_cap);
     resp_session_deinit(&client->session);
 }

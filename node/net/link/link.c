@@ -248,7 +248,15 @@ void link_drop_bulk(struct link *link)
 {
     struct list *first;
     while ((first = list_pop(&link->bulk)) != NULL) {
-        free(CONTAINER_OF(first, struct bulk_frame, link));
+        link_free_bulk(link, CONTAINER_OF(first, struct bulk_frame, link));
     }
-    link->bulk_len = 0;
+}
+
+void link_free_bulk(struct link *link, struct bulk_frame *frame)
+{
+    link->bulk_len -= frame->len;
+    if (frame->is_reply) {
+        client_memory_remove(loop_client_memory(link->links->loop), CLIENT_USE_OUTPUT, frame->len);
+    }
+    free(frame);
 }

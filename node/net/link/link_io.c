@@ -75,6 +75,10 @@ bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk, st
     } else {
         struct bulk_frame *frame = xmalloc(sizeof *frame + len);
         frame->len = len;
+        frame->is_reply = type == FRAME_TYPE_QUERY_REPLY;
+        if (frame->is_reply) {
+            client_memory_add(loop_client_memory(links->loop), CLIENT_USE_OUTPUT, len);
+        }
         memcpy(frame->bytes, links->scratch.base, LINK_FRAME_HEADER_LEN);
         if (payload.len > 0) {
             memcpy(frame->bytes + LINK_FRAME_HEADER_LEN, payload.base, payload.len);
@@ -166,9 +170,8 @@ static size_t move_bulk(struct link *link)
         struct list *first = list_pop(&link->bulk);
         struct bulk_frame *frame = CONTAINER_OF(first, struct bulk_frame, link);
         channel_send(link->channel, slice_from(frame->bytes, frame->len));
-        link->bulk_len -= frame->len;
         moved += frame->len;
-        free(frame);
+        link_free_bulk(link, frame);
     }
     return moved;
 }

@@ -318,7 +318,10 @@ struct hostile {
     size_t len;
 };
 
-#define HOSTILE(what, bytes) {what, bytes, sizeof bytes - 1}
+#define HOSTILE(what, bytes)                                                                       \
+    {                                                                                              \
+        what, bytes, sizeof bytes - 1                                                              \
+    }
 
 /* All of these are refused at once, with one error under the id 0. */
 static const struct hostile hostile[] = {
@@ -514,6 +517,74 @@ UNIT_WITH(test_api__what_calls_keep_is_bounded, setup, teardown)
     assert_true(connections(0));
 }
 
+/* Sends a large request of this method, on a new connection. */
+static int ask_large(const char *method, uint8_t id)
+{
+    buf_clear(&in);
+    buf_append(&in, (uint8_t[]){0x94, 0, id, (uint8_t)(0xa0 + strlen(method))}, 4);
+    buf_append(&in, method, strlen(method));
+    buf_append(&in, "\x81\xa1p\xc5\x20\x00", 6);
+    buf_append_zeros(&in, 0x2000);
+    int fd = bed_connect(&bed);
+    say(fd, &in);
+    drive_for(bed.loop, 20);
+    return fd;
+}
+
+UNIT_WITH(test_api__short_of_memory_large_calls_take_turns_and_renewals_go_first, setup, teardown)
+{
+    struct client_memory *memory = loop_client_memory(bed.loop);
+    client_memory_set_limit(memory, 20 * MIB);
+    bed.hold = true;
+    bed.keep_len = 10 * MIB;
+    int fds[] = {ask_large("claim", 1), -1, -1, -1};
+    assert_true(held(1));
+    fds[1] = ask_large("claim", 2);
+    fds[2] = ask_large("claim", 3);
+    client_memory_add(memory, CLIENT_USE_INPUT, 13 * MIB); /* as of large messages that wait */
+    fds[3] = ask_large("renew", 4);
+    assert_true(held(2));
+    client_memory_remove(memory, CLIENT_USE_INPUT, 13 * MIB);
+    const uint8_t order[] = {1, 4, 2, 3};
+    const unsigned at_once[] = {2, 2, 1, 1};
+    for (unsigned i = 0; i < 4; i++) {
+        assert_true(held(at_once[i]));
+        drive_for(bed.loop, 20);
+        assert_int_equal(bed.held_count, at_once[i]);
+        struct bed_call *call = CONTAINER_OF(list_first(&bed.held), struct bed_call, link);
+        assert_int_equal(call->message.base[2], order[i]);
+        bed_answer_one(&bed);
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        (void)close(fds[i]);
+    }
+    assert_true(connections(0));
+    drive_for(bed.loop, 20);
+    assert_int_equal(memory->len, 0);
+}
+
+UNIT_WITH(test_api__a_large_call_leaves_small_ones_their_room, setup, teardown)
+{
+    client_memory_set_limit(loop_client_memory(bed.loop), 20 * MIB);
+    bed.hold = true;
+    bed.keep_len = 30 * MIB;
+    int large = ask_large("claim", 1);
+    assert_true(held(1));
+    bed.keep_len = 64 * KIB; /* an eighth of the memory has room for 40 */
+    buf_clear(&in);
+    for (uint32_t id = 0; id < 100; id++) {
+        bed_message(id, 10, &in);
+    }
+    int small = bed_connect(&bed);
+    say(small, &in);
+    assert_true(held(41));
+    drive_for(bed.loop, 20);
+    assert_int_equal(bed.held_count, 41);
+    (void)close(large);
+    (void)close(small);
+    assert_true(connections(0));
+}
+
 UNIT_WITH(test_api__an_idle_connection_may_always_ask, setup, teardown)
 {
     bed.hold = true;
@@ -570,16 +641,14 @@ UNIT_WITH(test_api__i8_over_the_limit_a_newcomer_is_told_busy, setup, teardown)
     for (unsigned i = 0; i < 20; i++) {
         struct buf answer;
         buf_init(&answer, 65536);
-        assert_true(
-            bed_say_until_closed(&bed, bed_connect(&bed), slice_from("", 0), &answer));
+        assert_true(bed_say_until_closed(&bed, bed_connect(&bed), slice_from("", 0), &answer));
         struct proto_decoder *decoder = proto_decoder_create();
         struct proto_reply reply;
         uint32_t id = 99;
         assert_int_equal(proto_reply_id(buf_slice(&answer), &id), STATUS_OK);
         assert_int_equal(id, 0);
-        assert_int_equal(proto_decode_reply(decoder, buf_slice(&answer), PROTO_METHOD_HELLO,
-                                            &reply),
-                         STATUS_OK);
+        assert_int_equal(
+            proto_decode_reply(decoder, buf_slice(&answer), PROTO_METHOD_HELLO, &reply), STATUS_OK);
         assert_int_equal(status_api_error(reply.status), API_ERROR_UNAVAILABLE);
         assert_true(slice_starts_with(reply.detail, slice_text("busy")));
         proto_decoder_destroy(decoder);

@@ -51,6 +51,35 @@ UNIT(test_api__i8_a_message_that_drips_in_is_ended_by_its_age)
     bed_close(&bed);
 }
 
+UNIT(test_api__a_message_does_not_age_while_it_waits_for_memory)
+{
+    struct api_bed bed;
+    struct buf in;
+    struct buf out;
+    char why[256];
+    bed_open(&bed);
+    buf_init(&in, MIB);
+    buf_init(&out, MIB);
+    const struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .message_ms_max = 500};
+    assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
+    struct client_memory *memory = loop_client_memory(bed.loop);
+    client_memory_set_limit(memory, 20 * MIB);
+    client_memory_add(memory, CLIENT_USE_INPUT, 5 * MIB);
+    client_memory_add(memory, CLIENT_USE_LARGE_CALLS, 10 * MIB);
+    bed_message(1, 50000, &in);
+    int fd = bed_connect(&bed);
+    assert_int_equal(bed_write(fd, buf_slice(&in)), in.len);
+    drive_for(bed.loop, 700);
+    assert_int_equal(bed.messages, 0);
+    client_memory_remove(memory, CLIENT_USE_INPUT, 5 * MIB);
+    client_memory_remove(memory, CLIENT_USE_LARGE_CALLS, 10 * MIB);
+    assert_true(bed_read(&bed, fd, in.len, &out));
+    (void)close(fd);
+    buf_deinit(&in);
+    buf_deinit(&out);
+    bed_close(&bed);
+}
+
 /* What the kernel holds for the reader: it takes more only when most of that is read. */
 static size_t read_some(int fd)
 {

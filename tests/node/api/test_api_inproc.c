@@ -119,7 +119,7 @@ UNIT_WITH(test_api_direct__an_api_that_closes_ends_everybody, setup, teardown)
 UNIT_WITH(test_api_direct__a_message_waits_for_room_like_others, setup, teardown)
 {
     bed.hold = true;
-    bed.keep_len = 2 * (size_t)API_RETAINED_LEN_MAX;
+    bed.keep_len = 3 * (size_t)API_RETAINED_LEN_MAX;
     assert_true(say("hello"));
     assert_false(say("again"));
     assert_int_equal(bed.messages, 1);

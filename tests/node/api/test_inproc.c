@@ -192,17 +192,20 @@ UNIT_WITH(test_inproc__who_is_refused_has_no_connection_any_more, setup, teardow
 UNIT_WITH(test_inproc__a_message_waits_until_there_is_room, setup, teardown)
 {
     bed.hold = true;
-    bed.keep_len = 2 * (size_t)API_RETAINED_LEN_MAX;
+    bed.keep_len = 3 * (size_t)API_RETAINED_LEN_MAX;
     int first = join();
     int second = join();
     assert_int_equal(say(first, "hello"), STATUS_OK);
     assert_true(held(1));
-    assert_int_equal(say(second, "again"), STATUS_OK);
+    assert_int_equal(say(first, "again"), STATUS_OK);
     drive_for(bed.loop, 20);
     assert_int_equal(bed.messages, 1);
+    bed.keep_len = 0;
+    assert_int_equal(say(second, "idle"), STATUS_OK); /* with no call in flight, it may ask */
+    assert_true(held(2));
     bed_answer_one(&bed);
-    assert_true(held(1));
-    assert_int_equal(bed.messages, 2);
+    assert_true(held(2));
+    assert_int_equal(bed.messages, 3);
     io->close(io->ctx, first, true);
     io->close(io->ctx, second, true);
 }

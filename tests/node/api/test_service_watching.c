@@ -120,9 +120,7 @@ static int wait_with(uint32_t len)
 UNIT_WITH(test_service__a_watch_keeps_nothing_of_its_message, setup, teardown)
 {
     int fd = watch_with(1024 * 1024);
-    struct api_stats stats;
-    api_stats(bed.api, &stats);
-    assert_in_range(stats.retained_len, 1, CALL_LEN_MAX);
+    assert_in_range(loop_client_memory(bed.loop)->len, 1, 2 * CALL_LEN_MAX); /* with its socket */
     (void)close(fd);
 }
 
