@@ -10,6 +10,7 @@
 #include <sys/socket.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/phrases.h"
 #include "node/api/authorize.h"
 #include "node/dispatch/policy_sync.h"
 #include "node/dispatch/revocations.h"
@@ -195,6 +196,16 @@ bool access_may_read(const struct access *access, const struct caller *caller, s
 {
     const struct need need = {.role = ACCESS_ROLE_READ, .ns = ns};
     return authorize_rules(access->policy, caller, &need).kind <= RULING_KIND_UNRULED;
+}
+
+void access_hide_namespace(const struct access *access, const struct caller *caller,
+                           struct fields *status)
+{
+    const char *name = fields_text(status, "memory_largest_namespace");
+    if (name[0] != '\0' && !access_may_read(access, caller, slice_text(name))) {
+        fields_cut_text(status, "memory_largest_namespace", "");
+        fields_cut_text(status, "warning_memory_limit", PHRASE_LARGEST_NAMESPACE);
+    }
 }
 
 bool access_is_revoked(const struct access *access, const struct caller *caller)

@@ -11,6 +11,7 @@
 
 #define FIELDS_CAP_FIRST 64u
 
+static struct proto_field *lookup(const struct fields *fields, const char *name);
 static struct proto_field *append(struct fields *fields, const char *name,
                                   enum proto_value_kind kind);
 
@@ -62,14 +63,40 @@ void fields_add_id(struct fields *fields, const char *name, uint64_t id)
     fields_add_text(fields, name, text);
 }
 
+const char *fields_text(const struct fields *fields, const char *name)
+{
+    const struct proto_field *field = lookup(fields, name);
+    return field != NULL && field->text.base != NULL ? (const char *)field->text.base : "";
+}
+
+void fields_cut_text(struct fields *fields, const char *name, const char *part)
+{
+    struct proto_field *field = lookup(fields, name);
+    if (field == NULL || field->text.base == NULL) {
+        return;
+    }
+    char *found = strstr((const char *)field->text.base, part);
+    if (found != NULL) {
+        *found = '\0'; /* the list owns the string */
+        field->text = slice_text((const char *)field->text.base);
+    }
+}
+
 const struct proto_field *fields_find(const struct fields *fields, const char *name)
 {
-    uint32_t i = 0;
-    while (i < fields->count && !slice_equal(fields->items[i].name, slice_text(name))) {
-        i++;
+    const struct proto_field *field = lookup(fields, name);
+    CHECK(field != NULL);
+    return field;
+}
+
+static struct proto_field *lookup(const struct fields *fields, const char *name)
+{
+    for (uint32_t i = 0; i < fields->count; i++) {
+        if (slice_equal(fields->items[i].name, slice_text(name))) {
+            return &fields->items[i];
+        }
     }
-    CHECK(i < fields->count);
-    return &fields->items[i];
+    return NULL;
 }
 
 static struct proto_field *append(struct fields *fields, const char *name,

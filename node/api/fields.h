@@ -42,6 +42,12 @@ void fields_add_histogram(struct fields *fields, const char *name, const struct 
  * not mistaken for counts. */
 void fields_add_id(struct fields *fields, const char *name, uint64_t id);
 
+/* Returns the string of the field with this name, or "" if there is no such field. */
+const char *fields_text(const struct fields *fields, const char *name);
+
+/* Ends the string of the field with this name before `part`, if that field exists and has it. */
+void fields_cut_text(struct fields *fields, const char *name, const char *part);
+
 /* Returns the field with this name. Aborts if there is none. */
 const struct proto_field *fields_find(const struct fields *fields, const char *name);
 

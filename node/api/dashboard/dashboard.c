@@ -95,7 +95,7 @@ static void on_overview(void *ctx, struct http_request *request)
     const struct dashboard *dashboard = ctx;
     struct history_sample sample;
     history_read(dashboard->history, loop_now_ns(dashboard->loop), &sample);
-    json_t *overview = overview_build(&dashboard->node, dashboard->dispatch);
+    json_t *overview = overview_build(&dashboard->node, dashboard->dispatch, http_caller(request));
     dashboard_json_set(overview, "sample", dashboard_json_sample(&sample));
     dashboard_json_reply(request, overview);
 }

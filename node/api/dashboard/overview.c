@@ -5,6 +5,7 @@
 
 #include "client/findings/findings.h"
 #include "fsm/base/alloc.h"
+#include "node/api/access.h"
 #include "node/api/dashboard/dashboard_json.h"
 
 /* The field of the node's status that the dashboard omits. It holds the name of a lease owner,
@@ -18,12 +19,14 @@ static json_t *list_members(const struct service_node *node, const struct dispat
 static json_t *list_findings(const struct fields *status);
 static void on_finding(void *ctx, const struct finding *finding);
 
-json_t *overview_build(const struct service_node *node, const struct dispatch *dispatch)
+json_t *overview_build(const struct service_node *node, const struct dispatch *dispatch,
+                       const struct caller *caller)
 {
     json_t *overview = json_object();
     struct fields fields;
     fields_init(&fields);
     node->status(node->ctx, &fields);
+    access_hide_namespace(node->access, caller, &fields);
     dashboard_json_set(overview, "status", object_of_fields(fields.items, fields.count));
     dashboard_json_set(overview, "findings", list_findings(&fields));
     fields_deinit(&fields);

@@ -11,6 +11,7 @@
  * of `tenure doctor`. Each member also has "leaderless", true if that member reports that it has no
  * contact with a leader. A histogram appears among the metrics as an array of {"upto_ns", "count"};
  * the last bucket's bound is null. */
-json_t *overview_build(const struct service_node *node, const struct dispatch *dispatch);
+json_t *overview_build(const struct service_node *node, const struct dispatch *dispatch,
+                       const struct caller *caller);
 
 #endif

@@ -1,10 +1,13 @@
 """A node finds its memory, shows the share of its budget, and warns with a way out."""
+import contextlib
+import http.client
 import pathlib
 import socket
 import subprocess
 
 import pytest
 
+from access_bed import basic
 from harness import Cluster, Skip, check, free_port, wait_until
 from leaks import LEAK, SMALL, leak_to, leak_until_refused
 from node_reports import lines_of, metric, wait_for_problems
@@ -155,3 +158,24 @@ def case_memory_refusal_names_the_namespace():
             link.sendall(f"SET {key} {'v' * 100} NX PX 60000\r\n".encode())
             line = link.makefile().readline()
         check(line.startswith("-TRYAGAIN") and LEAK in line and "says more)" in line, line)
+
+
+def case_memory_status_names_only_a_readable_namespace():
+    port = free_port()
+    options = [*SMALL, "--http", f"127.0.0.1:{port}"]
+    with Cluster(1, options=options, with_api=True) as cluster:
+        [node] = cluster.nodes
+        leak_to(node, 75)
+        code, _, error = cluster.cli(node, "access", "mode", "enforce")
+        check(code == 0, error)
+        for principal, ns in ("inside", LEAK), ("outside", "other"):
+            token_file = cluster.token_file(principal, "read", ns)
+            with node.remote(token_file) as api:
+                status = str(api.status())
+            token = pathlib.Path(token_file).read_text("ascii").split()[0]
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, 20)) as link:
+                link.request("GET", "/api/overview", headers=basic("", token))
+                overview = link.getresponse().read().decode()
+            for shown in status, overview:
+                check("of the memory budget of 8 MiB." in shown, shown)
+                check((LEAK in shown) == (ns == LEAK), f"{principal} sees {shown}")
