@@ -34,6 +34,9 @@ void command_decoder_destroy(struct command_decoder *decoder);
 NODISCARD enum status command_decode(struct command_decoder *decoder, struct slice bytes,
                                      struct command *out_command);
 
+/* Returns the kind of an encoded command, which must be valid. */
+enum op_kind command_kind(struct slice command);
+
 /* Returns the oldest entry format version that can hold this encoded command. */
 uint32_t command_format(struct slice command);
 

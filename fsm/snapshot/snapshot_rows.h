@@ -36,4 +36,7 @@ void snapshot_rows_destroy(struct snapshot_rows *rows);
  * the end. */
 bool snapshot_rows_next(struct snapshot_rows *rows, struct row *out_row);
 
+/* Returns the bytes of all copies that were made so far of records that changed. */
+size_t snapshot_rows_copied_len(const struct snapshot_rows *rows);
+
 #endif

@@ -2,7 +2,8 @@
  * parts. There is only one at a time, since it may be as large as the table.
  *
  * A client that disappears midway blocks the next one for only PAUSE_NS. A slow client's snapshot
- * is kept for RETAINED_NS, unless another client has begun a new one. */
+ * is kept for RETAINED_NS, unless another client has begun a new one, or the replica has needed its
+ * memory (raft/replica/snapshot_slot.h). */
 #include "node/server/backup.h"
 
 #include <stdlib.h>
@@ -19,8 +20,6 @@ struct backup {
     /* The copy of the lease table that is served as the snapshot. This struct owns it. */
     struct table_copy *copy;
     uint64_t number; /* random id of the snapshot; 0: there is none */
-    uint64_t index;
-    uint64_t clock_ms;
     uint64_t used_ns;
     /* True once the client has fetched the last chunk of the snapshot. */
     bool fetched;
@@ -49,7 +48,7 @@ enum status backup_part(struct backup *backup, const struct proto_request *reque
         if (st != STATUS_OK) {
             return st;
         }
-    } else if (request->snapshot != backup->number) {
+    } else if (request->snapshot != backup->number || table_copy_is_dropped(backup->copy)) {
         return STATUS_INVALID;
     }
     struct slice bytes = table_copy_bytes(backup->copy);
@@ -65,11 +64,13 @@ enum status backup_part(struct backup *backup, const struct proto_request *reque
     size_t len = left < PROTO_PART_LEN_MAX ? left : PROTO_PART_LEN_MAX;
     backup->used_ns = loop_now_ns(backup->context->loop);
     backup->fetched = len == left;
+    table_copy_set_spare(backup->copy, backup->fetched);
+    struct table_copy_point point = table_copy_point(backup->copy);
     *out_part = (struct service_part){
         .snapshot = backup->number,
         .snapshot_len = bytes.len,
-        .index = backup->index,
-        .clock_ms = backup->clock_ms,
+        .index = point.index,
+        .clock_ms = point.clock_ms,
         .bytes = slice_from(bytes.base + request->offset, len),
     };
     return STATUS_OK;
@@ -111,8 +112,6 @@ static enum status begin(struct backup *backup, uint64_t index)
     *backup = (struct backup){
         .context = backup->context,
         .number = number,
-        .index = fsm_index(fsm),
-        .clock_ms = fsm_clock_ms(fsm),
         .copy = replica_copy_table(backup->context->replica),
     };
     return STATUS_OK;

@@ -685,7 +685,7 @@ static void on_timer_closed(uv_handle_t *handle)
 static void disk_continue_close(struct disk *disk)
 {
     if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != NULL ||
-        disk->term.ticket != 0 || disk_watch_scanning(disk->watch)) {
+        disk->reader_count > 0 || disk->term.ticket != 0 || disk_watch_scanning(disk->watch)) {
         return;
     }
     if (is_mark_due(disk) && !disk->failure_met) {

@@ -8,7 +8,8 @@
  * Retention. A follower that installs a snapshot needs the log from there on. Over a slow link the
  * leader would have compacted that away by then, and would start over, forever. So the leader
  * keeps it until the follower has caught up, has made no progress for RETENTION_STALL_NS, or
- * RETENTION_LEN_MAX bytes of log have been added since that snapshot.
+ * RETENTION_LEN_MAX bytes of log have been added since that snapshot, or until the log is exhausted
+ * (log_limit.h).
  *
  * Driven by replica_turn.c and replica_links.c. */
 #ifndef RAFT_REPLICA_REPLICA_SNAPSHOTS_H_
@@ -38,6 +39,10 @@ void replica_snapshots_destroy(struct replica_snapshots *snapshots);
  * in that iteration. */
 void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns);
 
+/* Tells libraft how much log to keep behind the snapshot at `index`, which begins now. It is called
+ * inside libraft. */
+void replica_snapshots_begin(struct replica_snapshots *snapshots, raft_index index);
+
 /* Returns true if this snapshot, just read from the disk, is intact. A damaged one is scheduled
  * for replacement. May be called inside libraft. */
 bool replica_snapshots_verify_own(struct replica_snapshots *snapshots,
@@ -48,6 +53,10 @@ bool replica_snapshots_verify_own(struct replica_snapshots *snapshots,
 void replica_snapshots_retain(struct replica_snapshots *snapshots, uint64_t peer_id,
                               raft_index index);
 
+/* Stops keeping the log for the snapshot at `index`, which the peer will not get whole. */
+void replica_snapshots_abandon(struct replica_snapshots *snapshots, uint64_t peer_id,
+                               raft_index index);
+
 /* Records that the peer has acknowledged more of a snapshot, so the leader keeps retaining the log
  * for it. */
 void replica_snapshots_note_progress(struct replica_snapshots *snapshots, uint64_t peer_id);
@@ -57,9 +66,9 @@ void replica_snapshots_note_progress(struct replica_snapshots *snapshots, uint64
 bool replica_snapshots_needless(const struct replica_snapshots *snapshots, uint64_t peer_id);
 
 /* Verifies a snapshot received from a peer. Returns false, and reports a problem, if it is damaged
- * and must not replace the log and the table. */
+ * and must not replace the log and the table. Verifies only the checksum unless `decodes`. */
 bool replica_snapshots_verify_received(struct replica_snapshots *snapshots, uint64_t peer_id,
-                                       const struct raft_install_snapshot *install);
+                                       const struct raft_install_snapshot *install, bool decodes);
 
 /* Returns a sentence that describes `problem` if the replica has it now, otherwise NULL. It
  * implements replica_problem() for all problems but REPLICA_PROBLEM_DISK_SLOW. */

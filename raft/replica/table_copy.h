@@ -21,6 +21,14 @@ struct table_copies {
     uint64_t sliced_ns;
     /* Bytes of log entries applied since a piece of the unfinished snapshots was last encoded. */
     size_t applied_len;
+    struct table_copy *backup; /* The copy for a backup, which its caller owns, or NULL. */
+};
+
+enum backup_state {
+    BACKUP_STATE_NONE,
+    BACKUP_STATE_WAITING, /* It has not begun, and takes no memory. */
+    BACKUP_STATE_NEEDED,
+    BACKUP_STATE_SPARE, /* See table_copy_set_spare(). */
 };
 
 /* Initialises an empty set of unfinished table snapshots (copies). They will be encoded `slice_len`
@@ -28,10 +36,24 @@ struct table_copies {
 void table_copies_init(struct table_copies *copies, size_t slice_len);
 
 /* Begins a snapshot of the table as it is now. It is encoded in slices over several event loop
- * iterations; this call encodes the first few, which completes a small table. Set `urgent` if a
- * caller awaits the copy with a deadline; it then gets larger slices. */
-struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm,
-                                     bool urgent);
+ * iterations; this call encodes the first few, which completes a small table. */
+struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm);
+
+/* Gives the copy larger slices from now on, because somebody waits for it. */
+void table_copy_hurry(struct table_copy *copy);
+
+/* Creates the copy for a backup, which waits for table_copies_begin_backup(). CHECKs that there is
+ * no other. */
+struct table_copy *table_copies_request_backup(struct table_copies *copies, uint64_t now_ns);
+void table_copies_begin_backup(struct table_copies *copies, const struct fsm *fsm);
+enum backup_state table_copies_backup_state(const struct table_copies *copies);
+
+/* Returns when the backup, which must exist, was requested. */
+uint64_t table_copies_backup_ns(const struct table_copies *copies);
+
+/* Frees the bytes of the backup, if it has begun. Its owner learns of it from
+ * table_copy_is_dropped(). */
+void table_copies_drop_backup(struct table_copies *copies);
 
 /* Records that an entry of `len` bytes was applied, so that unfinished snapshots are encoded fast
  * enough to keep ahead of the table's changes. */
@@ -45,5 +67,8 @@ uint64_t table_copies_timer_ns(const struct table_copies *copies);
 
 /* Finishes encoding all unfinished table snapshots now. Call it before their table is destroyed. */
 void table_copies_complete(struct table_copies *copies);
+
+/* Completes the copies, and leaves the backup to its owner. One that still waits is dropped. */
+void table_copies_deinit(struct table_copies *copies);
 
 #endif

@@ -68,7 +68,8 @@ bool snapshot_sender_next(const struct snapshot_sender *sender, struct message *
     out_message->chunk = (struct message_chunk){
         .transfer = sender->transfer,
         .offset = sender->sent,
-        .bytes = slice_from(sender->data + sender->sent, next_len(sender)),
+        .bytes = {.base = sender->data != NULL ? sender->data + sender->sent : NULL,
+                  .len = next_len(sender)},
     };
     return true;
 }

@@ -41,7 +41,7 @@ struct snapshot_sender {
     uint64_t transfer;
     /* The encoded BEGIN message, which opens the transfer: the InstallSnapshot without its data. */
     struct buf begin;
-    uint8_t *data; /* The snapshot's bytes, owned by the sender. */
+    uint8_t *data; /* The snapshot's bytes, owned by the sender, or NULL. */
     size_t len;
     /* True once the BEGIN message, which opens the transfer, has been passed to the link. */
     bool begun;
@@ -60,7 +60,8 @@ void snapshot_sender_init(struct snapshot_sender *sender);
 
 /* Starts to send this InstallSnapshot. The sender takes ownership of its data, which must be from
  * raft_malloc, and copies the rest. CHECKs that no transfer is active. No CHECK of the allocator,
- * which a pointer does not show. */
+ * which a pointer does not show. If the data has only a length, so has each chunk, and the caller
+ * supplies the bytes. */
 void snapshot_sender_start(struct snapshot_sender *sender, uint64_t transfer,
                            const struct raft_install_snapshot *args, uint64_t now_ns);
 void snapshot_sender_stop(struct snapshot_sender *sender);

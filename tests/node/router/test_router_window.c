@@ -487,6 +487,41 @@ UNIT_WITH(test_router__new_work_leaves_128_numbers_for_renewals, bed_set_up, bed
     assert_int_equal(bed_stats(bed).waiting, 1);
 }
 
+/* Refuses that sending and its repetitions for a second, and serves all later ones. */
+static void refuse_for_a_second(struct bed *bed, uint32_t sending)
+{
+    uint64_t sequence = bed->sendings[sending].sequence;
+    for (unsigned ms = 0; ms < 1000; ms++) {
+        for (; sending < bed->sending_count; sending++) {
+            if (bed->sendings[sending].sequence == sequence) {
+                bed_refuse(bed, sending, STATUS_BUSY);
+            } else {
+                bed_serve(bed, sending);
+            }
+        }
+        bed_run(bed, 1);
+    }
+}
+
+UNIT_WITH(test_router__a_busy_claim_waits_until_it_holds_up_renewals, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    uint32_t claim = bed_claim(bed, "new", "b", 60000);
+    refuse_for_a_second(bed, 0);
+    assert_int_equal(bed->calls[claim].replies, 0);
+    uint32_t repeated = bed->sending_count;
+    bed_run(bed, 100);
+    uint32_t renewal = 0;
+    for (unsigned i = 0; i < UNCONFIRMED_MAX; i++) {
+        renewal = bed_renew(bed, "k", "a", 60000);
+    }
+    refuse_for_a_second(bed, repeated);
+    assert_int_equal(bed->calls[renewal].replies, 1);
+    assert_int_equal(bed->calls[claim].replies, 1);
+    assert_int_equal(bed->calls[claim].status, STATUS_BUSY);
+}
+
 /* --- parked origins */
 
 /* Leaves a grant of `key` unread, and fills the window's bytes behind it. One write waits. */
