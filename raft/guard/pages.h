@@ -1,6 +1,6 @@
 /* Returns memory to the kernel that malloc would keep. */
-#ifndef RAFT_WRAP_PAGES_H_
-#define RAFT_WRAP_PAGES_H_
+#ifndef RAFT_GUARD_PAGES_H_
+#define RAFT_GUARD_PAGES_H_
 
 #include <stdint.h>
 #include <sys/mman.h>
