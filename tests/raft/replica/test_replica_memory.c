@@ -198,6 +198,7 @@ UNIT(test_replica__drops_a_backup_that_stops_all_claims)
     struct table_copy *copy = replica_copy_table(replica_of(&scene, 0));
     write_until_busy(&scene, OP_KIND_CLAIM, BULK_KEYS);
     write_until_busy(&scene, OP_KIND_RENEW, BULK_KEYS);
+    assert_int_equal(write_keys(&scene, OP_KIND_CLAIM, 1), STATUS_OK);
     world_run(&scene.world, 1000);
     assert_false(table_copy_is_dropped(copy));
     world_run(&scene.world, 2500);
@@ -250,6 +251,9 @@ UNIT(test_replica__a_full_log_is_not_kept_for_a_follower_that_is_gone)
     world_cut(&scene.world, scene.follower, scene.leader, false);
     world_run(&scene.world, 1000);
     write_until_busy(&scene, OP_KIND_CLAIM, BULK_KEYS);
+    write_until_busy(&scene, OP_KIND_RENEW, BULK_KEYS);
+    world_run(&scene.world, 100);
+    assert_int_equal(write_keys(&scene, OP_KIND_CLAIM, BULK_KEYS), STATUS_BUSY);
     world_crash(&scene.world, scene.follower);
     world_run(&scene.world, 500);
     assert_int_equal(write_keys(&scene, OP_KIND_CLAIM, BULK_KEYS), STATUS_OK);
