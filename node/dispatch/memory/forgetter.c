@@ -1,4 +1,4 @@
-/* Each command is allocated, since any number of releases may be wrapped at a time. */
+/* Each command is allocated, since any number of pairs may be under way. */
 #include "node/dispatch/memory/forgetter.h"
 
 #include <stddef.h>
@@ -25,9 +25,11 @@ struct own_command {
 };
 
 static struct replica_proposal *propose_pair(struct forgetter *forgetter, unsigned setting_idx,
-                                             uint64_t value, const struct replica_command *between);
+                                             uint64_t value, const struct replica_command *others,
+                                             const struct op *own);
 static struct replica_command make_configure(struct forgetter *forgetter, unsigned setting_idx,
                                              uint64_t value);
+static struct replica_command make_numbered(struct forgetter *forgetter, const struct op *op);
 static struct replica_command make_command(struct forgetter *forgetter,
                                            const struct command *command);
 static void free_command(struct replica_proposal *proposal);
@@ -71,20 +73,38 @@ void forgetter_forget(struct forgetter *forgetter, uint64_t retention_ms)
 {
     if (forgetter->awaited == NULL) {
         forgetter->awaited =
-            propose_pair(forgetter, SETTING_IDX(tombstone_retention_ms), retention_ms, NULL);
+            propose_pair(forgetter, SETTING_IDX(tombstone_retention_ms), retention_ms, NULL, NULL);
     }
 }
 
 bool forgetter_trim(struct forgetter *forgetter, uint64_t departures_max,
-                    const struct replica_command *release)
+                    const struct replica_command *command)
 {
-    return propose_pair(forgetter, SETTING_IDX(departures_max), departures_max, release) != NULL;
+    return propose_pair(forgetter, SETTING_IDX(departures_max), departures_max, command, NULL) !=
+           NULL;
 }
 
-/* Proposes to lower a setting to `value` and to restore it, with `between` in between unless that
- * is NULL. Returns the last proposal, or NULL if the replica has accepted none. */
+/* Any command on a key first removes its expired lease. This one does nothing else, since no lease
+ * has that token. */
+void forgetter_trim_expired(struct forgetter *forgetter, uint64_t departures_max, struct slice ns,
+                            struct slice key)
+{
+    struct op release = {
+        .kind = OP_KIND_RELEASE,
+        .ns = ns,
+        .owner = slice_text("leader"),
+        .keys = &(struct key_item){.key = key, .has_if_token = true, .if_token = 0},
+        .key_count = 1,
+    };
+    (void)propose_pair(forgetter, SETTING_IDX(departures_max), departures_max, NULL, &release);
+}
+
+/* Proposes to lower a setting to `value` and to restore it, with the caller's command `others` or
+ * the forgetter's operation `own` in between, unless both are NULL. Returns the last proposal, or
+ * NULL if the replica has accepted none. */
 static struct replica_proposal *propose_pair(struct forgetter *forgetter, unsigned setting_idx,
-                                             uint64_t value, const struct replica_command *between)
+                                             uint64_t value, const struct replica_command *others,
+                                             const struct op *own)
 {
     CHECK(forgetter->origin != 0 && value > 0);
     struct settings settings = *fsm_settings(replica_fsm(forgetter->replica));
@@ -92,28 +112,39 @@ static struct replica_proposal *propose_pair(struct forgetter *forgetter, unsign
     struct replica_command commands[3];
     uint32_t count = 0;
     commands[count++] = make_configure(forgetter, setting_idx, min_u64(value, present));
-    if (between != NULL) {
-        commands[count++] = *between;
+    if (others != NULL) {
+        commands[count++] = *others;
+    } else if (own != NULL) {
+        commands[count++] = make_numbered(forgetter, own);
     }
     commands[count++] = make_configure(forgetter, setting_idx, present);
     if (replica_propose_together(forgetter->replica, commands, count) == STATUS_OK) {
         return commands[count - 1].proposal;
     }
-    free_command(commands[0].proposal);
-    free_command(commands[count - 1].proposal);
+    for (uint32_t i = 0; i < count; i++) {
+        if (commands[i].proposal->ctx == forgetter) {
+            free_command(commands[i].proposal);
+        }
+    }
     return NULL;
 }
 
 static struct replica_command make_configure(struct forgetter *forgetter, unsigned setting_idx,
                                              uint64_t value)
 {
+    struct op op = {.kind = OP_KIND_CONFIGURE, .settings_given = 1u << setting_idx};
+    *settings_at(&op.settings, setting_idx) = value;
+    return make_numbered(forgetter, &op);
+}
+
+static struct replica_command make_numbered(struct forgetter *forgetter, const struct op *op)
+{
     struct command command = {
         .origin = forgetter->origin,
         .confirmed = forgetter->sequence,
         .sequence = forgetter->sequence + 1,
-        .op = {.kind = OP_KIND_CONFIGURE, .settings_given = 1u << setting_idx},
+        .op = *op,
     };
-    *settings_at(&command.op.settings, setting_idx) = value;
     forgetter->sequence++;
     return make_command(forgetter, &command);
 }

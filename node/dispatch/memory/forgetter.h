@@ -29,9 +29,13 @@ bool forgetter_prepare(struct forgetter *forgetter, uint64_t node_id, uint64_t t
  * Does nothing while an earlier such proposal is under way, or if the replica refuses it. */
 void forgetter_forget(struct forgetter *forgetter, uint64_t retention_ms);
 
-/* Proposes a release so that its owner keeps only `departures_max` departures. Returns false if it
- * has proposed nothing. */
+/* Proposes a command that ends a lease, so that the lease's owner keeps only `departures_max`
+ * departures. Returns false if it has proposed nothing. */
 bool forgetter_trim(struct forgetter *forgetter, uint64_t departures_max,
-                    const struct replica_command *release);
+                    const struct replica_command *command);
+
+/* Does the same for a lease that has expired. If it is renewed in time after all, it stays. */
+void forgetter_trim_expired(struct forgetter *forgetter, uint64_t departures_max, struct slice ns,
+                            struct slice key);
 
 #endif

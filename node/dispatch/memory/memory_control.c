@@ -26,6 +26,8 @@ struct memory_control {
     uint64_t cluster_budget_len;
     uint64_t growth_len;      /* of the proposals under way */
     uint32_t configure_count; /* the operators' changes of settings among them */
+    uint32_t ends_many_count; /* the purges and release_alls among them */
+    uint64_t expired_ms; /* trim_at_expiry() has seen the leases that expire before this time */
     uint64_t search_at_ns;
     uint64_t handover_at_ns;
     char detail[DETAIL_LEN];
@@ -38,6 +40,7 @@ static enum status status_of(struct memory_control *control, const struct memory
                              const struct op *op, enum memory_verdict verdict);
 static struct slice find_largest(struct memory_control *control, const struct fsm *fsm);
 static bool may_forget(struct memory_control *control);
+static void trim_at_expiry(struct memory_control *control, const struct fsm *fsm);
 static void hand_over(struct memory_control *control);
 
 struct memory_control *memory_control_create(struct replica *replica, struct outbox *outbox,
@@ -112,26 +115,38 @@ void memory_control_turn(struct memory_control *control, bool may_propose)
         control->plan.budget_len < control->cluster_budget_len) {
         hand_over(control);
     }
+    if (!may_propose) {
+        return;
+    }
     struct memory_gate gate = gate_of(control);
-    uint64_t retention_ms = may_propose ? memory_gate_retention_ms(&gate) : 0;
+    uint64_t retention_ms = memory_gate_retention_ms(&gate);
     if (retention_ms != 0 && may_forget(control)) {
         forgetter_forget(control->forgetter, retention_ms);
+    }
+    if (memory_gate_trims_departures(&gate) && may_forget(control)) {
+        trim_at_expiry(control, gate.fsm);
     }
 }
 
 enum status memory_control_admit(struct memory_control *control, const struct op *op,
                                  struct memory_claim *out_claim)
 {
-    *out_claim = (struct memory_claim){.configures = op->kind == OP_KIND_CONFIGURE};
-    control->configure_count += out_claim->configures ? 1 : 0;
+    struct memory_claim claim = {
+        .configures = op->kind == OP_KIND_CONFIGURE,
+        .ends_many = op->kind == OP_KIND_PURGE || op->kind == OP_KIND_RELEASE_ALL,
+    };
     struct memory_gate gate = gate_of(control);
-    enum memory_verdict verdict = memory_gate_check(&gate, op, &out_claim->growth_len);
-    control->growth_len += out_claim->growth_len;
+    enum memory_verdict verdict = memory_gate_check(&gate, op, &claim.growth_len);
     /* A node that does not lead has an outdated table, and its replica refuses the proposal. */
-    if (verdict == MEMORY_VERDICT_PASS || !leads(control)) {
-        return STATUS_OK;
+    bool passes = verdict == MEMORY_VERDICT_PASS || !leads(control);
+    enum status status = passes ? STATUS_OK : status_of(control, &gate, op, verdict);
+    if (status == STATUS_OK) {
+        control->growth_len += claim.growth_len;
+        control->configure_count += claim.configures ? 1 : 0;
+        control->ends_many_count += claim.ends_many ? 1 : 0;
+        *out_claim = claim;
     }
-    return status_of(control, &gate, op, verdict);
+    return status;
 }
 
 void memory_control_release(struct memory_control *control, struct memory_claim *claim)
@@ -139,15 +154,18 @@ void memory_control_release(struct memory_control *control, struct memory_claim 
     CHECK(control->growth_len >= claim->growth_len);
     control->growth_len -= claim->growth_len;
     control->configure_count -= claim->configures ? 1 : 0;
+    control->ends_many_count -= claim->ends_many ? 1 : 0;
     *claim = (struct memory_claim){0};
 }
 
 enum status memory_control_propose(struct memory_control *control, const struct op *op,
                                    const struct replica_command *command)
 {
-    if (op->kind == OP_KIND_RELEASE && leads(control)) {
-        struct memory_gate gate = gate_of(control);
-        uint64_t departures_max = memory_gate_departures_max(&gate, op);
+    bool ends_lease = op->kind == OP_KIND_RELEASE || op->kind == OP_KIND_TAKE || op->destroy;
+    struct memory_gate gate = gate_of(control);
+    if (ends_lease && gate.fsm != NULL && memory_gate_trims_departures(&gate) && leads(control)) {
+        uint64_t departures_max =
+            memory_gate_departures_max(fsm_memory_departures(gate.fsm, op->ns, op->keys[0].key));
         if (departures_max != 0 && may_forget(control) &&
             forgetter_trim(control->forgetter, departures_max, command)) {
             return STATUS_OK;
@@ -190,6 +208,7 @@ static struct memory_gate gate_of(const struct memory_control *control)
         .fsm = replica_fsm(control->replica),
         .budget_len = control->cluster_budget_len,
         .used_len = control->plan.used_len + control->growth_len,
+        .ends_many = control->ends_many_count > 0,
     };
 }
 
@@ -226,6 +245,19 @@ static bool may_forget(struct memory_control *control)
     const struct replica_view *replica = view_replica(control->view);
     return control->configure_count == 0 &&
            forgetter_prepare(control->forgetter, replica->node_id, replica->term);
+}
+
+/* The next entry will remove the leases that have just expired, after its last command. One of them
+ * is removed within a pair instead, so that its owner forgets departures. */
+static void trim_at_expiry(struct memory_control *control, const struct fsm *fsm)
+{
+    uint64_t now_ms = replica_clock_ms(control->replica);
+    struct fsm_expired expired = fsm_memory_expired(fsm, control->expired_ms, now_ms);
+    control->expired_ms = now_ms;
+    uint64_t departures_max = memory_gate_departures_max(expired.departure_count);
+    if (departures_max != 0) {
+        forgetter_trim_expired(control->forgetter, departures_max, expired.ns, expired.key);
+    }
 }
 
 /* The kernel may soon kill this node, which then costs no failover. */

@@ -16,6 +16,7 @@ struct memory_control;
 struct memory_claim {
     uint64_t growth_len;
     bool configures; /* It is an operator's change of the settings. */
+    bool ends_many;  /* It is a purge or release_all. */
 };
 
 struct memory_control *memory_control_create(struct replica *replica, struct outbox *outbox,
@@ -42,13 +43,14 @@ void memory_control_receive(struct memory_control *control, uint64_t peer_id, st
 void memory_control_turn(struct memory_control *control, bool may_propose);
 
 /* Returns OK if the operation may be proposed, BUSY while room is being made for it, and otherwise
- * LIMIT. In each case, memory_control_release() must follow when the proposal has ended. */
+ * LIMIT. With OK it fills in the claim, for memory_control_release() when the proposal has ended.
+ */
 NODISCARD enum status memory_control_admit(struct memory_control *control, const struct op *op,
                                            struct memory_claim *out_claim);
 void memory_control_release(struct memory_control *control, struct memory_claim *claim);
 
-/* Proposes an admitted operation as replica_propose() does. Near the budget, a release also makes
- * its owner forget old departures. */
+/* Proposes an admitted operation as replica_propose() does. If it ends a lease whose owner has too
+ * many departures, that owner also forgets some. */
 NODISCARD enum status memory_control_propose(struct memory_control *control, const struct op *op,
                                              const struct replica_command *command);
 

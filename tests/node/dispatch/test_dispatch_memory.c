@@ -40,6 +40,12 @@ static struct bed_call call_in(const char *ns, enum proto_method method, const c
     return call;
 }
 
+static struct bed_call purge_of(const char *ns)
+{
+    return (struct bed_call){.asked = {.method = PROTO_METHOD_PURGE,
+                                       .op = {.kind = OP_KIND_PURGE, .ns = slice_text(ns)}}};
+}
+
 static struct bed_call finish(struct sim_node *node, struct bed_call call)
 {
     bed_submit(&call, node, 5000);
@@ -170,9 +176,7 @@ UNIT_WITH(test_dispatch_memory__a_purge_makes_room, bed_set_up, bed_tear_down)
     struct sim_node *node = bed_follower(sim);
     set_memory(sim, MEMORY_LEN);
     unsigned count = leak(node, "leak");
-    struct bed_call purge = {.asked = {.method = PROTO_METHOD_PURGE,
-                                       .op = {.kind = OP_KIND_PURGE, .ns = slice_text("leak")}}};
-    assert_int_equal(finish(node, purge).status, STATUS_OK);
+    assert_int_equal(finish(node, purge_of("leak")).status, STATUS_OK);
     assert_true(leak(node, "again") > count * 9 / 10);
     assert_settings_are_default(sim);
 }
@@ -206,6 +210,88 @@ UNIT_WITH(test_dispatch_memory__tombstones_give_way, bed_set_up, bed_tear_down)
 UNIT_WITH(test_dispatch_memory__departures_give_way, bed_set_up, bed_tear_down)
 {
     lock_new_keys(*state, 16);
+}
+
+UNIT_WITH(test_dispatch_memory__departures_by_expiry_give_way, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    set_memory(sim, MEMORY_LEN);
+    char owner[NAME_LEN];
+    for (unsigned i = 0; i < 400; i++) {
+        (void)snprintf(owner, sizeof owner, "owner-%u", i % 16);
+        assert_int_equal(bed_ask(bed_leader(sim), PROTO_METHOD_CLAIM, owner, owner).status,
+                         STATUS_OK);
+        struct bed_call claim = bed_call_of(PROTO_METHOD_CLAIM, "", owner);
+        claim.asked.op.ttl_ms = 20;
+        assert_int_equal(in_bulk(bed_leader(sim), claim, i * BULK_COUNT).status, STATUS_OK);
+    }
+    assert_settings_are_default(sim);
+}
+
+UNIT_WITH(test_dispatch_memory__records_of_purges_give_way, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    set_memory(sim, MEMORY_LEN);
+    char ns[NAME_LEN];
+    for (unsigned i = 0; i < 2000; i++) {
+        (void)snprintf(ns, sizeof ns, "job-%u", i);
+        assert_int_equal(finish(bed_leader(sim), purge_of(ns)).status, STATUS_OK);
+    }
+    assert_in_range(percent_used(sim), 50, 89);
+}
+
+UNIT_WITH(test_dispatch_memory__renew_all_awaits_a_purge, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = bed_leader(sim);
+    char owner[OWNER_LEN_MAX + 1] = "";
+    memset(owner, 'o', OWNER_LEN_MAX);
+    set_memory(sim, 8 * MEMORY_LEN);
+    struct bed_call claim = call_in("leak", PROTO_METHOD_CLAIM, "", owner);
+    for (unsigned count = 0; in_bulk(node, claim, count).status == STATUS_OK; count += BULK_COUNT) {
+    }
+    struct bed_call purge = purge_of("leak");
+    struct bed_call renew = call_in("leak", PROTO_METHOD_RENEW_ALL, "", owner);
+    renew.item = (struct key_item){0};
+    bed_submit(&purge, node, 5000);
+    bed_submit(&renew, node, 5000);
+    uint64_t peak = 0;
+    while (renew.replies == 0 && fake_clock_step(&sim->clock, UINT64_MAX)) {
+        peak = max_u64(peak, percent_used(sim) / 8);
+    }
+    assert_int_equal(renew.status, STATUS_OK);
+    assert_in_range(peak, 85, 125);
+}
+
+/* Such a claim may have been granted, so its node can only ask the next leader again. */
+UNIT_WITH(test_dispatch_memory__a_resent_claim_is_refused_at_once, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = bed_follower(sim);
+    set_memory(sim, MEMORY_LEN);
+    (void)leak(node, "leak");
+    sim_pause(bed_leader(sim));
+    struct bed_call claim = call_in("leak", PROTO_METHOD_CLAIM, "new", "leaker");
+    bed_submit(&claim, node, 30000);
+    bed_run(sim, 5000);
+    assert_int_equal(claim.replies, 1);
+    assert_int_equal(claim.status, STATUS_LIMIT);
+    bed_let_go(sim);
+}
+
+UNIT_WITH(test_dispatch_memory__the_manuals_rule_holds_with_metadata, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    set_memory(sim, 4 * MEMORY_LEN);
+    char key[41];
+    char owner[71];
+    for (unsigned i = 0; i < 4 * BUDGET_LEN / (700 + 2 * sizeof meta); i++) {
+        (void)snprintf(key, sizeof key, "%040u", i);
+        (void)snprintf(owner, sizeof owner, "%070u", i);
+        struct bed_call claim = bed_call_of(PROTO_METHOD_CLAIM, key, owner);
+        claim.item.meta = slice_from(meta, sizeof meta);
+        assert_int_equal(finish(bed_leader(sim), claim).status, STATUS_OK);
+    }
 }
 
 UNIT_WITH(test_dispatch_memory__a_small_leader_hands_over, bed_set_up, bed_tear_down)
