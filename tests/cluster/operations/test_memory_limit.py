@@ -28,9 +28,6 @@ LAYOUTS = {
     "v1_one_mount": ("1:memory,cpu:/a", f"a/{V1}", {V1: 4000 * MIB}),
 }
 
-BULK_CLAIMS_FAIL = pytest.mark.xfail(
-    strict=True, reason="a leader with 16 MiB answers BUSY to every claim of over about 25 KB")
-
 
 def show_limit(node, layout):
     """Shows the node a limit of 128 MiB, in a mount namespace. Returns the file with that limit."""
@@ -77,7 +74,6 @@ def case_memory_option_too_small():
             check(is_valid or "must be at least 16MiB" in done.stderr, done.stderr)
 
 
-@BULK_CLAIMS_FAIL
 def case_memory_warning_and_its_way_out():
     """The log, doctor and the metrics tell, the nodes stay ready, and the advice ends it."""
     with Cluster(options=SMALL) as cluster:
@@ -117,7 +113,6 @@ def end_leases_until(node, used_len):
 
 
 @pytest.mark.parametrize(("memory", "warns"), [("17MiB", False), ("64MiB", True)])
-@BULK_CLAIMS_FAIL
 def case_memory_tombstones_warn_only_a_far_smaller_voter(memory, warns):
     """Tombstones give way at seven eighths of the majority's budget, which may be too late."""
     with Cluster(ready=False) as cluster:
@@ -144,7 +139,6 @@ def case_memory_larger_voter_shows_the_majoritys_budget():
         wait_until(lambda: metric(large, "memory_budget_bytes") == 8 * MIB, "the smaller budget")
 
 
-@BULK_CLAIMS_FAIL
 def case_memory_refusal_names_the_namespace():
     """The longest name arrives uncut through a follower, at the command line and the Redis port."""
     with Cluster(ready=False, options=SMALL) as cluster:
@@ -167,7 +161,6 @@ def case_memory_refusal_names_the_namespace():
         check(line.startswith("-TRYAGAIN") and LEAK in line and "says more)" in line, line)
 
 
-@BULK_CLAIMS_FAIL
 def case_memory_status_names_only_a_readable_namespace():
     port = free_port()
     options = [*SMALL, "--http", f"127.0.0.1:{port}"]
