@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/codec/digest.h"
 #include "fsm/fsm_memory.h"
 #include "node/dispatch/memory/forgetter.h"
 #include "node/dispatch/memory/memory_gate.h"
@@ -14,6 +15,9 @@
 /* The search for the largest namespace visits every namespace, so its result is kept this long. */
 #define SEARCH_PAUSE_NS   (100u * NS_PER_MS)
 #define HANDOVER_PAUSE_NS (3 * NS_PER_S)
+#define ONE_KEY_COST_MAX  4096u /* about the most that a command on one key adds */
+#define ENDING_BUCKETS    256u
+#define ENTRY_DELAY_MS    50u /* how long a proposal may wait for its entry, under usual load */
 #define DETAIL_LEN        256u
 
 struct memory_control {
@@ -24,9 +28,12 @@ struct memory_control {
     struct forgetter *forgetter;
     struct memory_plan plan;
     uint64_t cluster_budget_len;
+    /* While the proposals under way add less than this, no rule applies, and none is computed. */
+    uint64_t roomy_len;
     uint64_t growth_len;      /* of the proposals under way */
     uint32_t configure_count; /* the operators' changes of settings among them */
-    uint32_t ends_many_count; /* the purges and release_alls among them */
+    /* The purges and release_alls among them, by a hash of their namespace and owner. */
+    uint32_t ending_counts[ENDING_BUCKETS];
     uint64_t expired_ms; /* trim_at_expiry() has seen the leases that expire before this time */
     uint64_t search_at_ns;
     uint64_t handover_at_ns;
@@ -34,6 +41,13 @@ struct memory_control {
 };
 
 static void replan(struct memory_control *control, uint64_t memory_len);
+static bool is_roomy(const struct memory_control *control);
+static enum status admit(struct memory_control *control, const struct op *op,
+                         struct memory_claim *out_claim);
+static bool propose_trimmed(struct memory_control *control, const struct op *op,
+                            const struct replica_command *command);
+static uint32_t *ending_count_of(struct memory_control *control, struct slice ns,
+                                 struct slice owner);
 static bool leads(const struct memory_control *control);
 static struct memory_gate gate_of(const struct memory_control *control);
 static enum status status_of(struct memory_control *control, const struct memory_gate *gate,
@@ -92,6 +106,7 @@ void memory_control_on_applied(struct memory_control *control)
 void memory_control_on_view(struct memory_control *control)
 {
     control->cluster_budget_len = memory_notices_cluster_budget(control->notices);
+    replan(control, control->plan.memory_len);
 }
 
 void memory_control_peer_up(struct memory_control *control, uint64_t peer_id)
@@ -108,7 +123,7 @@ void memory_control_receive(struct memory_control *control, uint64_t peer_id, st
 void memory_control_turn(struct memory_control *control, bool may_propose)
 {
     memory_notices_turn(control->notices);
-    if (!leads(control)) {
+    if (is_roomy(control) || !leads(control)) {
         return;
     }
     if (control->plan.used_len > control->plan.budget_len &&
@@ -131,22 +146,12 @@ void memory_control_turn(struct memory_control *control, bool may_propose)
 enum status memory_control_admit(struct memory_control *control, const struct op *op,
                                  struct memory_claim *out_claim)
 {
-    struct memory_claim claim = {
-        .configures = op->kind == OP_KIND_CONFIGURE,
-        .ends_many = op->kind == OP_KIND_PURGE || op->kind == OP_KIND_RELEASE_ALL,
-    };
-    struct memory_gate gate = gate_of(control);
-    enum memory_verdict verdict = memory_gate_check(&gate, op, &claim.growth_len);
-    /* A node that does not lead has an outdated table, and its replica refuses the proposal. */
-    bool passes = verdict == MEMORY_VERDICT_PASS || !leads(control);
-    enum status status = passes ? STATUS_OK : status_of(control, &gate, op, verdict);
-    if (status == STATUS_OK) {
-        control->growth_len += claim.growth_len;
-        control->configure_count += claim.configures ? 1 : 0;
-        control->ends_many_count += claim.ends_many ? 1 : 0;
-        *out_claim = claim;
+    if (is_roomy(control) && op->key_count == 1) {
+        out_claim->growth_len = ONE_KEY_COST_MAX;
+        control->growth_len += ONE_KEY_COST_MAX;
+        return STATUS_OK;
     }
-    return status;
+    return admit(control, op, out_claim);
 }
 
 void memory_control_release(struct memory_control *control, struct memory_claim *claim)
@@ -154,22 +159,17 @@ void memory_control_release(struct memory_control *control, struct memory_claim 
     CHECK(control->growth_len >= claim->growth_len);
     control->growth_len -= claim->growth_len;
     control->configure_count -= claim->configures ? 1 : 0;
-    control->ends_many_count -= claim->ends_many ? 1 : 0;
+    if (claim->ending_count != NULL) {
+        --*claim->ending_count;
+    }
     *claim = (struct memory_claim){0};
 }
 
 enum status memory_control_propose(struct memory_control *control, const struct op *op,
                                    const struct replica_command *command)
 {
-    bool ends_lease = op->kind == OP_KIND_RELEASE || op->kind == OP_KIND_TAKE || op->destroy;
-    struct memory_gate gate = gate_of(control);
-    if (ends_lease && gate.fsm != NULL && memory_gate_trims_departures(&gate) && leads(control)) {
-        uint64_t departures_max =
-            memory_gate_departures_max(fsm_memory_departures(gate.fsm, op->ns, op->keys[0].key));
-        if (departures_max != 0 && may_forget(control) &&
-            forgetter_trim(control->forgetter, departures_max, command)) {
-            return STATUS_OK;
-        }
+    if (!is_roomy(control) && propose_trimmed(control, op, command)) {
+        return STATUS_OK;
     }
     return replica_propose(control->replica, command->bytes, command->proposal);
 }
@@ -191,10 +191,72 @@ static void replan(struct memory_control *control, uint64_t memory_len)
 {
     const struct fsm *fsm = replica_fsm(control->replica);
     control->plan = memory_plan_of(memory_len, fsm == NULL ? 0 : fsm_memory_cost(fsm));
+    struct memory_gate gate = gate_of(control);
+    uint64_t half_len = min_u64(control->plan.budget_len, control->cluster_budget_len) / 2;
+    bool trims = fsm != NULL && memory_gate_trims_departures(&gate);
+    control->roomy_len = trims ? 0 : sub_or_zero_u64(half_len, control->plan.used_len);
     replica_set_memory(control->replica, (struct replica_memory){
                                              .tables_len_max = control->plan.budget_len,
                                              .log_len_max = control->plan.log_len_max,
                                          });
+}
+
+static bool is_roomy(const struct memory_control *control)
+{
+    return control->growth_len < control->roomy_len;
+}
+
+static enum status admit(struct memory_control *control, const struct op *op,
+                         struct memory_claim *out_claim)
+{
+    struct memory_claim claim = {
+        .configures = op->kind == OP_KIND_CONFIGURE,
+    };
+    struct memory_gate gate = gate_of(control);
+    if (op->kind == OP_KIND_RENEW_ALL) {
+        bool may_end = *ending_count_of(control, op->ns, op->owner) > 0 ||
+                       *ending_count_of(control, op->ns, (struct slice){0}) > 0;
+        gate.renewal_ms =
+            may_end ? UINT64_MAX : replica_clock_ms(control->replica) + ENTRY_DELAY_MS;
+    }
+    enum memory_verdict verdict = memory_gate_check(&gate, op, &claim.growth_len);
+    /* A node that does not lead has an outdated table, and its replica refuses the proposal. */
+    bool passes = verdict == MEMORY_VERDICT_PASS || !leads(control);
+    enum status status = passes ? STATUS_OK : status_of(control, &gate, op, verdict);
+    if (status == STATUS_OK) {
+        control->growth_len += claim.growth_len;
+        control->configure_count += claim.configures ? 1 : 0;
+        if (op->kind == OP_KIND_PURGE || op->kind == OP_KIND_RELEASE_ALL) {
+            claim.ending_count = ending_count_of(control, op->ns, op->owner);
+            ++*claim.ending_count;
+        }
+        *out_claim = claim;
+    }
+    return status;
+}
+
+/* Returns true if the operation ends a lease whose owner has too many departures, and has been
+ * proposed so that this owner forgets some. */
+static bool propose_trimmed(struct memory_control *control, const struct op *op,
+                            const struct replica_command *command)
+{
+    bool ends_lease = op->kind == OP_KIND_RELEASE || op->kind == OP_KIND_TAKE || op->destroy;
+    struct memory_gate gate = gate_of(control);
+    if (!ends_lease || !leads(control) || !memory_gate_trims_departures(&gate)) {
+        return false;
+    }
+    uint64_t departures_max =
+        memory_gate_departures_max(fsm_memory_departures(gate.fsm, op->ns, op->keys[0].key));
+    return departures_max != 0 && may_forget(control) &&
+           forgetter_trim(control->forgetter, departures_max, command);
+}
+
+/* A purge has no owner. */
+static uint32_t *ending_count_of(struct memory_control *control, struct slice ns,
+                                 struct slice owner)
+{
+    uint64_t hash = digest_slice(digest_slice(0, ns), owner);
+    return &control->ending_counts[hash % ENDING_BUCKETS];
 }
 
 static bool leads(const struct memory_control *control)
@@ -208,7 +270,6 @@ static struct memory_gate gate_of(const struct memory_control *control)
         .fsm = replica_fsm(control->replica),
         .budget_len = control->cluster_budget_len,
         .used_len = control->plan.used_len + control->growth_len,
-        .ends_many = control->ends_many_count > 0,
     };
 }
 

@@ -15,8 +15,8 @@ struct memory_control;
 /* What a proposal under way holds. It starts as all zeros. */
 struct memory_claim {
     uint64_t growth_len;
-    bool configures; /* It is an operator's change of the settings. */
-    bool ends_many;  /* It is a purge or release_all. */
+    bool configures;        /* It is an operator's change of the settings. */
+    uint32_t *ending_count; /* For a purge or release_all: the counter that it has raised. */
 };
 
 struct memory_control *memory_control_create(struct replica *replica, struct outbox *outbox,

@@ -240,27 +240,56 @@ UNIT_WITH(test_dispatch_memory__records_of_purges_give_way, bed_set_up, bed_tear
     assert_in_range(percent_used(sim), 50, 89);
 }
 
-UNIT_WITH(test_dispatch_memory__renew_all_awaits_a_purge, bed_set_up, bed_tear_down)
+/* Fills the table with one owner of the longest name, and returns a renew_all of that owner. */
+static struct bed_call fill_for_renew_all(struct sim *sim, char owner[OWNER_LEN_MAX + 1])
 {
-    struct sim *sim = *state;
-    struct sim_node *node = bed_leader(sim);
-    char owner[OWNER_LEN_MAX + 1] = "";
     memset(owner, 'o', OWNER_LEN_MAX);
+    owner[OWNER_LEN_MAX] = '\0';
     set_memory(sim, 8 * MEMORY_LEN);
     struct bed_call claim = call_in("leak", PROTO_METHOD_CLAIM, "", owner);
-    for (unsigned count = 0; in_bulk(node, claim, count).status == STATUS_OK; count += BULK_COUNT) {
+    unsigned count = 0;
+    while (in_bulk(bed_leader(sim), claim, count).status == STATUS_OK) {
+        count += BULK_COUNT;
     }
-    struct bed_call purge = purge_of("leak");
     struct bed_call renew = call_in("leak", PROTO_METHOD_RENEW_ALL, "", owner);
     renew.item = (struct key_item){0};
-    bed_submit(&purge, node, 5000);
-    bed_submit(&renew, node, 5000);
+    return renew;
+}
+
+static void assert_renew_all_fits(struct sim *sim, struct bed_call *renew)
+{
     uint64_t peak = 0;
-    while (renew.replies == 0 && fake_clock_step(&sim->clock, UINT64_MAX)) {
+    while (renew->replies == 0 && fake_clock_step(&sim->clock, UINT64_MAX)) {
         peak = max_u64(peak, percent_used(sim) / 8);
     }
-    assert_int_equal(renew.status, STATUS_OK);
+    assert_int_equal(renew->status, STATUS_OK);
     assert_in_range(peak, 85, 125);
+}
+
+UNIT_WITH(test_dispatch_memory__renew_all_awaits_a_purge, bed_set_up, bed_tear_down)
+{
+    char owner[OWNER_LEN_MAX + 1];
+    struct bed_call renew = fill_for_renew_all(*state, owner);
+    struct bed_call purge = purge_of("leak");
+    bed_submit(&purge, bed_leader(*state), 5000);
+    bed_submit(&renew, bed_leader(*state), 5000);
+    assert_renew_all_fits(*state, &renew);
+}
+
+UNIT_WITH(test_dispatch_memory__renew_all_awaits_an_expiry, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    char owner[OWNER_LEN_MAX + 1];
+    struct bed_call renew = fill_for_renew_all(sim, owner);
+    renew.asked.op.ttl_ms = 300;
+    assert_int_equal(finish(bed_leader(sim), renew).status, STATUS_OK);
+    bed_run(sim, 200);
+    struct sim_node *leader = bed_leader(sim);
+    sim_pause(leader);
+    bed_run(sim, 150);
+    bed_submit(&renew, leader, 5000);
+    sim_resume(leader);
+    assert_renew_all_fits(sim, &renew);
 }
 
 /* Such a claim may have been granted, so its node can only ask the next leader again. */
