@@ -33,6 +33,19 @@ static void try_request(struct proto_decoder *decoder, struct slice bytes)
     buf_deinit(&twice);
 }
 
+/* The hint needs only the start of a request, and never names another method than the decoder. */
+static void try_beginning(struct proto_decoder *decoder, struct slice bytes,
+                          enum proto_method method)
+{
+    struct proto_request request;
+    struct violation violation = {0};
+    bool begins = proto_request_begins(bytes, method);
+    CHECK(begins || !proto_request_begins(slice_from(bytes.base, bytes.len / 2), method));
+    if (begins && proto_decode_request(decoder, bytes, NOW_NS, &request, &violation) == STATUS_OK) {
+        CHECK(request.method == method);
+    }
+}
+
 static void try_reply(struct proto_decoder *decoder, struct slice bytes, enum proto_method method)
 {
     struct proto_reply reply;
@@ -80,6 +93,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct proto_decoder *decoder = proto_decoder_create();
     try_request(decoder, bytes);
     for (int i = PROTO_METHOD_HELLO; i <= PROTO_METHOD_LAST; i++) {
+        try_beginning(decoder, bytes, (enum proto_method)i);
         try_reply(decoder, bytes, (enum proto_method)i);
     }
     try_changes(decoder, bytes);
