@@ -17,6 +17,9 @@
 #include "node/api/resp/turns.h"
 #include "node/net/tls/server_tls.h"
 
+/* A command or transaction beyond this many bytes is large. */
+#define LARGE_LEN (2 * CONN_SMALL_LEN)
+
 struct client {
     struct port_client base;
     struct resp_clients *clients;
@@ -69,7 +72,7 @@ static void on_job_done(struct lua_job *job, const struct lua_message *answer);
 static void on_refusal(struct resp_caller *session_caller);
 static void on_port_closed(void *ctx);
 static void bound_input(struct client *client);
-static size_t retained_len_max(const struct resp_clients *clients);
+static size_t input_cap_max(const struct resp_clients *clients);
 static void flush_client(struct client *client);
 static void write_replies(struct client *client);
 static void on_written(struct port_client *base, uint64_t position);
@@ -244,6 +247,8 @@ static void advance(struct client *client)
 {
     uint64_t now_ns = loop_now_ns(client->clients->config->loop);
     struct resp_session *session = &client->session;
+    session->writes_little =
+        !client_memory_has_room(port_pool(client->clients->port)->memory, CLIENT_USE_OUTPUT);
     while ((client->next = run_session(client, now_ns)) == RESP_NEXT_ASK) {
         const char *detail = NULL;
         enum status st = submit_request(client, now_ns, &detail);
@@ -447,7 +452,10 @@ static void on_refusal(struct resp_caller *session_caller)
 }
 
 /* Updates the client's timeouts and enforces the limits on its input, by pausing or dropping the
- * connection. Call it after the session has been fed or has run. */
+ * connection. Call it after the session has been fed or has run.
+ *
+ * When memory is short, pipelines wait in their sockets. A large command or transaction cannot wait
+ * there, since only its end frees the memory that its beginning takes. */
 static void bound_input(struct client *client)
 {
     struct resp_clients *clients = client->clients;
@@ -465,23 +473,28 @@ static void bound_input(struct client *client)
     clients->input_cap = clients->input_cap - client->input_cap + cap;
     client_memory_recount(port_pool(clients->port)->memory, CLIENT_USE_SMALL_CALLS,
                           &client->input_cap, cap);
+    bool is_short = clients->input_cap > input_cap_max(clients) / 4;
+    port_read_little(clients->port, is_short);
+    size_t incomplete_len = client->next == RESP_NEXT_READ ? len : 0;
+    size_t running_len = session->task.transaction.commands.len + session->caller.eval.command.len;
+    bool is_large = incomplete_len + running_len > LARGE_LEN;
     if (list_linked(&client->base.wait_links[PORT_WAIT_LOGIN]) && !client->revoked &&
         client->base.received_len > RESP_UNAUTHENTICATED_LEN_MAX) {
         write_replies(client);
         port_client_drop(&client->base, "too many bytes without the password");
-    } else if (grew && clients->input_cap > retained_len_max(clients)) {
+    } else if (grew && is_large && clients->input_cap > input_cap_max(clients)) {
         port_client_drop(&client->base, "all connections together keep too much input");
-    } else if (len >= RESP_COMMAND_LEN_MAX) {
+    } else if (len - incomplete_len >= (is_short ? CONN_SMALL_LEN : RESP_COMMAND_LEN_MAX)) {
         conn_pause(client->base.conn);
     } else {
         conn_read(client->base.conn);
     }
 }
 
-/* The limit on the input of all connections, and also that on their output. */
-static size_t retained_len_max(const struct resp_clients *clients)
+/* The limit on the input of all connections. */
+static size_t input_cap_max(const struct resp_clients *clients)
 {
-    return min_u64(RESP_RETAINED_LEN_MAX, port_pool(clients->port)->memory->len_max / 4);
+    return min_u64(RESP_RETAINED_LEN_MAX, port_pool(clients->port)->memory->len_max / 2);
 }
 
 /* Writes the client's replies, and closes the connection if it has finished. A session that was
@@ -500,7 +513,7 @@ static void flush_client(struct client *client)
         return;
     }
     bool written = client->base.broken || conn_output_len(client->base.conn) == 0;
-    if (!written && port_pool(clients->port)->output_len > retained_len_max(clients)) {
+    if (!written && port_pool(clients->port)->output_len > RESP_RETAINED_LEN_MAX) {
         port_client_drop(&client->base, "all connections together leave too many replies unread");
     } else if (written && client->next == RESP_NEXT_END && client->session.fault != NULL) {
         port_client_drop(&client->base, client->session.fault);

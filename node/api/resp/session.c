@@ -52,7 +52,8 @@ enum resp_next resp_session_run(struct resp_session *session, uint64_t now_ns)
         if (session->caller.quit || session->fault != NULL) {
             return RESP_NEXT_END;
         }
-        if (session->caller.writer.bytes.len >= RESP_OUTPUT_LEN_FULL) {
+        if (session->caller.writer.bytes.len >=
+            (session->writes_little ? RETAINED_CAP_MAX : RESP_OUTPUT_LEN_FULL)) {
             return RESP_NEXT_WRITE;
         }
         if (resp_session_input_len(session) == 0 || !run_next_command(session, now_ns)) {

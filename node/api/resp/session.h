@@ -55,6 +55,9 @@ struct resp_session {
     const char *fault;
 
     struct resp_task task;
+
+    /* The owner sets this while memory is short. The output is then full at a few KiB. */
+    bool writes_little;
 };
 
 /* Initializes a session, which must not be moved in memory afterwards. */

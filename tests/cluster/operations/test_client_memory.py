@@ -1,28 +1,30 @@
 """What a node keeps for its clients stays within their part of its memory, and holders go on."""
 import contextlib
 import resource
+import select
 import threading
 import time
 
 import pytest
 
 from ephemeral_nodes import Sidecar, invite
-from harness import Cluster, check
+from harness import Cluster, check, free_port
 from http_api import HTTP, HttpApi
 from node_process import judge_memory, memory_kib
+from redis_port import Wire, encode
 
-OPTIONS = ["--memory", "128MiB", *HTTP]
 # Beside a small table the clients get 34 MiB. The largest request may exceed that, in two copies.
 GROWTH_KIB_MAX = 50 * 1024
 META = b"m" * 1000
 
 
 @contextlib.contextmanager
-def small_node():
+def small_node(memory="128MiB", options=()):
     """A node with 2,000 large leases. Its peak must stay within the limit while the block runs."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 8192), hard))
-    with Cluster(1, options=OPTIONS) as cluster, cluster.nodes[0].api() as api:
+    options = ["--memory", memory, *HTTP, *options]
+    with Cluster(1, options=options) as cluster, cluster.nodes[0].api() as api:
         node = cluster.nodes[0]
         keys = [{"key": f"big/{i:04}", "meta": META} for i in range(2000)]
         api.retry(lambda: api.many("claim", keys, owner="holder", ttl_ms=600_000))
@@ -133,6 +135,51 @@ def case_client_memory_waiters():
         error = waiters[-1].receive()[1].error
         check(error and error.names["status"] == "OVERLOADED", f"the last waiter got {error}")
         is_served(stack.enter_context(node.api()))
+
+
+def case_client_memory_leaked_connections():
+    """An operator gets in while a program of the same user leaks connections, even with leases."""
+    with small_node("32MiB") as (node, api), contextlib.ExitStack() as stack:
+        closed = select.poll()
+        batch = []
+        for number in range(3000):
+            leaked = stack.enter_context(node.api())
+            closed.register(leaked.socket, select.POLLRDHUP)
+            leaked.send("claim", key=f"leak/{number}", owner="leak", ttl_ms=600_000)
+            batch.append(leaked)
+            while len(batch) > 50:
+                error = batch.pop(0).receive()[1].error
+                check(not error, f"a new connection got {error}")
+        check(len(closed.poll(0)) > 512, "the leak was not kept within the memory")
+        operator = stack.enter_context(node.api())
+        is_served(operator)
+        is_served(api)
+
+
+def case_client_memory_redis_pipelines():
+    """Pipelines that do not fit are slowed, and every command is answered."""
+    port = free_port()
+    echoes = encode("ECHO", "e" * 1000) * 150
+
+    def run(number):
+        wire = wires[number]
+        locks = b"".join(encode("SET", f"{number}/{i}", "t", "NX", "PX", 1000) for i in range(5))
+        start.wait()
+        sender = threading.Thread(target=wire.socket.sendall, args=(locks + echoes,))
+        sender.start()
+        replies = [wire.reply() for _ in range(155)]
+        sender.join()
+        return replies.count("OK"), len(replies[-1])
+
+    options = ["--redis", f"127.0.0.1:{port}"]
+    with small_node(options=options) as (_, api), contextlib.ExitStack() as stack:
+        wires = [stack.enter_context(Wire(port, timeout_s=60)) for _ in range(300)]
+        start = threading.Barrier(len(wires))
+        threads, results = in_threads(len(wires), run)
+        is_served(api)
+        for thread in threads:
+            thread.join()
+        check(results == [(5, 1000)] * len(wires), f"{len(results)} pipelines were answered")
 
 
 def case_client_memory_http():
