@@ -52,7 +52,5 @@ def case_memory_estimate(limit_mib, table):
                 raise
         status = api.status()
     figure = f"{status['leases_own']} of {count * lease_part} leases"
-    if table == "some_metadata" and 0.9 * count < status["leases_own"] < count:
-        pytest.xfail(f"the largest namespace is refused a little early, at {figure}")
     check(status["leases_own"] == count * lease_part, f"refused at {figure}")
     return f"{figure}, {status['tombstones']} tombstones"
