@@ -55,6 +55,11 @@ uint64_t table_copies_backup_ns(const struct table_copies *copies);
  * table_copy_is_dropped(). */
 void table_copies_drop_backup(struct table_copies *copies);
 
+/* Call before an entry is applied. Completes the unfinished snapshots if the entry would make them
+ * copy a large part of the table. */
+void table_copies_prepare(struct table_copies *copies, const struct fsm *fsm,
+                          const struct entry *entry);
+
 /* Records that an entry of `len` bytes was applied, so that unfinished snapshots are encoded fast
  * enough to keep ahead of the table's changes. */
 void table_copies_note_entry(struct table_copies *copies, size_t len);

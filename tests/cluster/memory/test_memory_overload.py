@@ -6,7 +6,7 @@ import pytest
 
 from api import Api
 from harness import Cluster, Node, check
-from memory_limits import LimitedCluster, MemoryExceeded, limited_cluster
+from memory_limits import LimitedCluster, limited_cluster
 from memory_loads import (HANG_S, HOUR_MS, LEAK, META, BulkClaims, Bystander, LargeLists, Leak,
                           LeakOfOwners, LeakRenewer, Program, Scene, StalledWatchers, call, expect,
                           name_of, scene_of)
@@ -166,13 +166,8 @@ def play(cluster: LimitedCluster, load: str) -> str:
 def case_memory_overload(limit_mib, load):
     """While the table is full, a voter returns, a backup is saved and the leader is killed. No node
     is killed for its memory, other namespaces are served, and a purge ends the refusals."""
-    try:
-        with limited_cluster(limit_mib) as cluster:
-            return play(cluster, load)
-    except MemoryExceeded as failure:
-        if load == "renewing_leak" and limit_mib > 128:
-            pytest.xfail(f"renew_all of a full table can exceed the limit: {failure}")
-        raise
+    with limited_cluster(limit_mib) as cluster:
+        return play(cluster, load)
 
 
 @pytest.mark.quick

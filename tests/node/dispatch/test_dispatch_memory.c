@@ -292,6 +292,23 @@ UNIT_WITH(test_dispatch_memory__renew_all_awaits_an_expiry, bed_set_up, bed_tear
     assert_renew_all_fits(sim, &renew);
 }
 
+UNIT_WITH(test_dispatch_memory__renew_all_awaits_the_expiry_of_later_leases, bed_set_up,
+          bed_tear_down)
+{
+    struct sim *sim = *state;
+    char owner[OWNER_LEN_MAX + 1];
+    struct bed_call renew = fill_for_renew_all(sim, owner);
+    renew.asked.op.ttl_ms = 300;
+    assert_int_equal(finish(bed_leader(sim), renew).status, STATUS_OK);
+    struct bed_call keep_oldest = call_in("leak", PROTO_METHOD_RENEW, "", owner);
+    assert_int_equal(in_bulk(bed_leader(sim), keep_oldest, 0).status, STATUS_OK);
+    while (fsm_memory_history(table_of(sim)).aging_count == 0) {
+        assert_true(fake_clock_step(&sim->clock, UINT64_MAX));
+    }
+    bed_submit(&renew, bed_leader(sim), 5000);
+    assert_renew_all_fits(sim, &renew);
+}
+
 /* Such a claim may have been granted, so its node can only ask the next leader again. */
 UNIT_WITH(test_dispatch_memory__a_resent_claim_is_refused_at_once, bed_set_up, bed_tear_down)
 {
