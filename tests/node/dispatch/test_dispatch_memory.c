@@ -309,6 +309,28 @@ UNIT_WITH(test_dispatch_memory__renew_all_awaits_the_expiry_of_later_leases, bed
     assert_renew_all_fits(sim, &renew);
 }
 
+UNIT_WITH(test_dispatch_memory__renew_all_awaits_no_other_owner, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct bed_call claim = call_in("leak", PROTO_METHOD_CLAIM, "", "healthy");
+    const unsigned healthy_count = 40 * BULK_COUNT;
+    for (unsigned i = 0; i < healthy_count; i += BULK_COUNT) {
+        assert_int_equal(in_bulk(bed_leader(sim), claim, 1000000 + i).status, STATUS_OK);
+    }
+    char owner[OWNER_LEN_MAX + 1];
+    struct bed_call renew = fill_for_renew_all(sim, owner);
+    renew.asked.op.ttl_ms = 300;
+    assert_int_equal(finish(bed_leader(sim), renew).status, STATUS_OK);
+    while (fsm_memory_history(table_of(sim)).aging_count == 0) {
+        assert_true(fake_clock_step(&sim->clock, UINT64_MAX));
+    }
+    renew.asked.op.owner = slice_text("healthy");
+    assert_int_equal(finish(bed_leader(sim), renew).status, STATUS_OK);
+    struct fsm_stats stats;
+    fsm_stats(table_of(sim), &stats);
+    assert_true(stats.leases_own > 2 * healthy_count); /* most expired leases are still there */
+}
+
 /* Such a claim may have been granted, so its node can only ask the next leader again. */
 UNIT_WITH(test_dispatch_memory__a_resent_claim_is_refused_at_once, bed_set_up, bed_tear_down)
 {
