@@ -312,7 +312,9 @@ UNIT_WITH(test_dispatch_memory__renew_all_awaits_the_expiry_of_later_leases, bed
 UNIT_WITH(test_dispatch_memory__renew_all_awaits_no_other_owner, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
-    struct bed_call claim = call_in("leak", PROTO_METHOD_CLAIM, "", "healthy");
+    char healthy[OWNER_LEN_MAX + 1] = {0};
+    memset(healthy, 'h', OWNER_LEN_MAX);
+    struct bed_call claim = call_in("leak", PROTO_METHOD_CLAIM, "", healthy);
     const unsigned healthy_count = 40 * BULK_COUNT;
     for (unsigned i = 0; i < healthy_count; i += BULK_COUNT) {
         assert_int_equal(in_bulk(bed_leader(sim), claim, 1000000 + i).status, STATUS_OK);
@@ -324,11 +326,10 @@ UNIT_WITH(test_dispatch_memory__renew_all_awaits_no_other_owner, bed_set_up, bed
     while (fsm_memory_history(table_of(sim)).aging_count == 0) {
         assert_true(fake_clock_step(&sim->clock, UINT64_MAX));
     }
-    renew.asked.op.owner = slice_text("healthy");
+    renew.asked.op.owner = slice_text(healthy);
+    uint64_t index = fsm_index(table_of(sim));
     assert_int_equal(finish(bed_leader(sim), renew).status, STATUS_OK);
-    struct fsm_stats stats;
-    fsm_stats(table_of(sim), &stats);
-    assert_true(stats.leases_own > 2 * healthy_count); /* most expired leases are still there */
+    assert_in_range(fsm_index(table_of(sim)) - index, 1, 3); /* entries that remove go between */
 }
 
 /* Such a claim may have been granted, so its node can only ask the next leader again. */
