@@ -183,47 +183,24 @@ await {
     assert.deepEqual(warnings, []);
   },
 
-  // A waiter renews its ticket every 2.5 s, whether it waits at a node or polls.
-  async crowd_cost() {
-    let asks = 0;
-    const tenure = connect({ urls: await proxy((path) => void (asks += path === "/v1/acquire")) });
-    const gate = { permits: [{ key: "gate", exclusive: true }] };
-    const quota = { permits: [{ key: "gate", limit: 2 }] };
-    const held = [await tenure.acquire("hot"), await tenure.acquire("shut", gate)];
-    const crowds = [times(70, () => tenure.hold("hot", () => {}))];
-    while (asks < 74) await sleep(50);
-    crowds.push(times(15, () => tenure.hold("gate", () => {}, { limit: 2 })),
-      times(15, (i) => tenure.hold(`job/${i}`, () => {}, quota)));
-    await sleep(1000);
-    const before = asks, began = performance.now();
-    await sleep(5000);
-    const each = (asks - before) / 100, rounds = (performance.now() - began) / 2500;
-    assert.ok(each <= rounds + 1, `each waiter has asked ${each} times in ${rounds} rounds`);
-    for (const lock of held) await lock.release();
-    await Promise.all(crowds);
-  },
-
-  // The proxy resets the waits and all later calls until every ticket has expired. It lets the
-  // other replies through, since a caller that has not heard of its ticket has no place to keep.
+  // The proxy resets all calls until every ticket has expired.
   async expired_tickets() {
     let isDown = false;
-    const waits = new Set(), served = [];
-    const tenure = connect({ ttlMs: 4000, urls: await proxy((_, __, { socket }, body) => {
-      waits[body && JSON.parse(body).wait_ms > 1 ? "add" : "delete"](socket);
+    const sockets = new Set(), served = [];
+    const tenure = connect({ ttlMs: 2000, urls: await proxy((_, __, { socket }) => {
+      sockets.add(socket);
       return isDown ? new Promise(() => socket.destroy()) : null;
     }) });
     await take("hot");
-    const crowd = times(100, () => tenure.hold("hot", async () =>
-      served.push((await post("owner", { key: "hot" })).leases[0].owner)));
-    const before = await untilQueued("hot", 100);
+    const crowd = times(100, (i) => tenure.hold("hot", () => served.push(i)));
+    await untilQueued("hot", 17);
     isDown = true;
-    for (const socket of waits) socket.destroy();
-    await sleep(4500);
+    for (const socket of sockets) socket.destroy();
     await untilQueued("hot", 0);
     await post("release", { key: "hot", owner: "other" });
     isDown = false;
     await crowd;
-    assert.deepEqual(served, before);
+    assert.ok(served.every((number, turn) => number < turn + 17), `served: ${served}`);
   },
 
   // A poll reaches the node after its hold has ended, as when TCP sends it again after an outage.
@@ -241,45 +218,6 @@ await {
     await untilQueued("job", 0);
     const { clock_ms } = await post("describe", { key: "job" });
     assert.ok(clock_ms < JSON.parse(refusal).clock_ms + 10000, "the ticket has only expired");
-  },
-
-  // The four waiters behind the front draw new tickets, and the client cannot tell.
-  async lost_tickets() {
-    const polling = new Set();
-    const tenure = connect({ urls: await proxy((path, _, __, body) => {
-      if (path !== "/v1/acquire") return;
-      const { owner, wait_ms } = JSON.parse(body);
-      polling[wait_ms > 1 ? "delete" : "add"](owner);
-    }) });
-    await take("hot");
-    const crowd = times(40, () => tenure.hold("hot", () => {}));
-    const owners = await untilQueued("hot", 40);
-    for (const owner of owners.slice(4, 8)) await post("withdraw", { key: "hot", owner });
-    await untilQueued("hot", 40);
-    await post("release", { key: "hot", owner: "other" });
-    await crowd;
-    assert.ok(polling.size <= 8, `${polling.size} waiters found their turn only by a poll`);
-  },
-
-  // The replies to polls are held up, as on a slow link. Eight at a time would keep few tickets.
-  async slow_polls() {
-    const polling = new Set();
-    let resume;
-    const resumed = new Promise((resolve) => (resume = resolve));
-    const tenure = connect({ urls: await proxy(async (path, forward, _, body) => {
-      if (path !== "/v1/acquire") return null;
-      const { owner, index } = JSON.parse(body), reply = await forward();
-      if (index === "0") return reply;
-      if (polling.add(owner).size === 24) resume();
-      return resumed.then(() => reply);
-    }) });
-    await take("hot");
-    const crowd = times(24, () => tenure.hold("hot", () => {}));
-    const before = await untilQueued("hot", 24);
-    await Promise.race([resumed, sleep(9000, null, { ref: false })]);
-    assert.equal(polling.size, before.length);
-    await post("release", { key: "hot", owner: "other" });
-    await crowd;
   },
 
   // Meanwhile other holds begin, and are given up while their requests are under way.
@@ -503,7 +441,7 @@ await {
       { signal: AbortSignal.timeout(20000) }), /seen/);
   },
 
-  // Polls are slow, so most of these waits end in the client's queue for them.
+  // Calls are slow, and most of these waits end in the client's line.
   async crowd() {
     await take("job");
     const tenure = connect({ urls: await proxy((path) => path === "/v1/acquire" ?

@@ -50,39 +50,37 @@ async function until(isMet) {
   while (!isMet()) await sleep(1);
 }
 
-// Returns waiters for one key, whose tickets last 10 s and have the order of the list. `asks` has
+// Returns a client's lines and slots. `join` adds waiters, which are numbered from 0. `due` returns
 // the wait_ms of each one whose call is due, by its number. `refuse` answers that call.
-function lineOf(t, count, { waitSlots = 64, permits } = {}) {
+function crowdOf(t, { first = 64, follower = 64 } = {}) {
   const clock = stopClock(t), lines = new Lines(), quit = new AbortController();
-  const slots = { wait: new Slots(waitSlots), poll: new Slots(8), keep: new Slots(24) };
-  const asks = new Map();
-  const sessions = Array.from({ length: count }, () => new Session({ key: "hot" }));
-  const waiters = sessions.map((session) =>
-    new Waiter(lines, slots, session, { permits, ttlMs: 10000, until: Infinity }));
+  const slots = { first: new Slots(first), follower: new Slots(follower), poll: new Slots(32) };
+  const asks = new Map(), waiters = [];
   setMaxListeners(0, quit.signal);
   t.after(() => quit.abort());
-  let index = 0;
-  const resume = (number) => waiters[number].nextTurn(quit.signal, () => false)
+  const resume = (number) => waiters[number].nextTurn(quit.signal)
     .then((ms) => asks.set(number, ms), () => {});
-  const refuse = (number, members) => {
+  const join = (count, key, permit) => {
+    for (let i = 0; i < count; i++) {
+      const session = new Session({ key: permit ? `semaphore/${waiters.length}` : key }, key);
+      const request = { permits: permit && [{ key, ...permit }], ttlMs: 10000, until: Infinity };
+      resume(waiters.push(new Waiter(lines, slots, session, request)) - 1);
+    }
+  };
+  const refuse = (number) => {
     asks.delete(number);
-    waiters[number].note({ index: String(++index), place: 0, clock_ms: clock.ms, sent: -Infinity,
-      outcomes: [], ...members });
+    waiters[number].noteRefusal();
     resume(number);
   };
   const leave = (number) => {
     asks.delete(number);
-    waiters[number].leave(true);
+    waiters[number].leave();
   };
-  // Puts the calls that are under way back, as `Calls` does with obsolete ones.
-  const dropObsolete = () => [...asks.keys()].filter((number) => waiters[number].isOutOfTurn())
-    .forEach((number) => asks.delete(number) && resume(number));
   const due = async () => {
     await new Promise(setImmediate);
     return Object.fromEntries(asks);
   };
-  waiters.forEach((_, number) => refuse(number));
-  return { clock, slots, sessions, refuse, leave, dropObsolete, due };
+  return { clock, join, refuse, leave, due };
 }
 
 test("a pause doubles up to its limit, and jitter takes off up to half", () => {
@@ -104,29 +102,11 @@ test("waitAtMost ends with its task or its time", async () => {
   assert.notEqual(await Promise.race([Promise.all(waits), sleep(200, "late")]), "late");
 });
 
-test("a line is in the order of the log, and lapsed and unsure members hold up no others", () => {
-  const lines = new Lines(), ranks = [];
-  const members = [[10, 1], [9, 5], [10, 0], [8, 0, { mayBeLater: true }], [7, 0, { lapsesAt: -1 }],
-    [11, 0, { lapsesAt: -1 }]].map(([index, place, rest], number) =>
-    ({ index, place, lapsesAt: Infinity, setRank: (rank) => (ranks[number] = rank), ...rest }));
-  for (const member of members) lines.join("a", member);
-  lines.rank("a");
-  assert.deepEqual(ranks, [2, 0, 1, 0, 0, 1]);
-  lines.leave("a", members[1]);
-  lines.rank("a");
-  assert.deepEqual([ranks[0], ranks[2]], [1, 0]);
-});
-
 test("a waiter costs no more in a long line than in a short one", (t) => {
-  const ranks = t.mock.method(Waiter.prototype, "setRank");
-  const line = lineOf(t, 300);
-  for (let number = 0; number < 300; number++) line.leave(number);
-  assert.ok(ranks.mock.callCount() < 300 * 15, `${ranks.mock.callCount()} ranks were set`);
-
-  let reads = 0;
-  const lines = new Lines();
-  for (let at = 0; at < 300; at++) lines.join("a", { get index() { return reads++, at; } });
-  assert.ok(reads < 300 * 5, `${reads} positions were read`);
+  const crowd = crowdOf(t), { mock } = t.mock.method(Waiter.prototype, "moveToFront");
+  crowd.join(300, "hot");
+  for (let number = 0; number < 300; number++) crowd.leave(number);
+  assert.ok(mock.callCount() < 300 * 20, `${mock.callCount()} moves`);
 });
 
 test("holds of one key get different owners, without a search", (t) => {
@@ -152,110 +132,61 @@ test("a key gets an owner again only if that was given back as reusable", () => 
   }
 });
 
-test("four waiters of a lock wait at a node, and the next follows when one leaves", async (t) => {
-  const line = lineOf(t, 100);
-  assert.deepEqual(await line.due(), { 0: 2500, 1: 2500, 2: 2500, 3: 2500 });
-  line.leave(0);
-  assert.deepEqual(await line.due(), { 1: 2500, 2: 2500, 3: 2500, 4: 2500 });
+test("17 waiters of a lock go to a node, and the next follows when one leaves", async (t) => {
+  const crowd = crowdOf(t), waits = (from, count) =>
+    Object.fromEntries(Array.from({ length: count }, (_, i) => [from + i, 2500]));
+  crowd.join(100, "hot");
+  assert.deepEqual(await crowd.due(), { 0: 1, ...waits(1, 16) });
+  crowd.refuse(0);
+  assert.deepEqual(await crowd.due(), waits(0, 17));
+  crowd.leave(0);
+  crowd.leave(50);
+  assert.deepEqual(await crowd.due(), waits(1, 17));
 });
 
-test("a waiter that leaves a long line moves up only its front", async (t) => {
-  const line = lineOf(t, 100), { mock } = t.mock.method(Waiter.prototype, "setRank");
-  for (let number = 0; number < 96; number++) line.leave(number);
-  assert.ok(mock.callCount() <= 96 * 5, `${mock.callCount()} ranks`);
-  const due = await line.due();
-  assert.deepEqual([due[96], due[97], due[98], due[99]], [2500, 2500, 2500, 2500]);
-});
-
-test("a large semaphore uses all slots for waits", async (t) => {
-  const line = lineOf(t, 100, { permits: [{ key: "hot", limit: 50 }] });
-  assert.equal(Object.keys(await line.due()).length, 64);
-});
-
-for (const [limit, woken] of [[1, { 1: 1 }], [2, { 1: 1, 2: 1 }]]) {
-  test(`without slots, the next ${limit} poll as soon as a waiter leaves`, async (t) => {
-    const line = lineOf(t, 10, { waitSlots: 0, permits: [{ key: "hot", limit }] });
-    assert.deepEqual(await line.due(), {});
-    line.clock.ms++;
-    line.leave(0);
-    assert.deepEqual(await line.due(), woken);
+for (const [permit, count] of [[{ limit: 8 }, 24], [{ limit: 8, weight: 3 }, 18],
+  [{ limit: 1000 }, 80], [{ limit: 8, weight: "x" }, 17]]) {
+  test(`${count} waiters with the permit ${JSON.stringify(permit)} go to a node`, async (t) => {
+    const crowd = crowdOf(t, { follower: 100 });
+    crowd.join(100, "hot", permit);
+    assert.equal(Object.keys(await crowd.due()).length, count);
   });
 }
 
-test("lapsed waiters draw their tickets one after another, and form a line again", async (t) => {
-  const line = lineOf(t, 20);
-  await line.due();
-  line.clock.ms = 20000;
-  line.dropObsolete();
-  for (let number = 0; number < 20; number++) {
-    const polls = Object.entries(await line.due()).filter(([, ms]) => ms === 1);
-    assert.deepEqual(polls, [[String(number), 1]]);
-    line.refuse(number);
-  }
-  line.leave(0);
-  assert.deepEqual(await line.due(), { 1: 2500, 2: 2500, 3: 2500, 4: 2500 });
+test("readers stay behind a writer that waits in the process", async (t) => {
+  const crowd = crowdOf(t);
+  crowd.join(20, "hot");
+  crowd.join(20, "hot", { limit: 1000 });
+  assert.equal(Object.keys(await crowd.due()).length, 17);
 });
 
-test("lapsed waiters poll eight at a time once a ticket has survived", async (t) => {
-  const line = lineOf(t, 20);
-  await line.due();
-  line.clock.ms = 20000;
-  line.dropObsolete();
-  await line.due();
-  line.refuse(0, { clock_ms: 3000 });
-  assert.equal(Object.keys(await line.due()).join(), "0,1,2,3,4,5,6,7,8");
+test("long lines leave a slot for the first waiter of another key", async (t) => {
+  const crowd = crowdOf(t);
+  for (let key = 0; key < 10; key++) crowd.join(20, `hot/${key}`);
+  crowd.join(1, "other");
+  await crowd.due();
+  crowd.refuse(200);
+  assert.equal((await crowd.due())[200], 2500);
 });
 
-test("a line keeps its slots while younger waiters of other keys queue for one", async (t) => {
-  const line = lineOf(t, 10, { waitSlots: 4 });
-  await line.due();
-  line.clock.ms++;
-  line.slots.wait.request(() => {});
-  line.leave(0);
-  assert.deepEqual(await line.due(), { 1: 2500, 2: 2500, 3: 2500, 4: 2500 });
+test("without slots only the first of a line polls, and the next when it leaves", async (t) => {
+  const crowd = crowdOf(t, { first: 0, follower: 0 });
+  crowd.join(10, "hot");
+  assert.deepEqual(await crowd.due(), { 0: 1 });
+  crowd.refuse(0);
+  assert.deepEqual(await crowd.due(), {});
+  crowd.clock.ms = 2500;
+  await sleep(20);
+  assert.deepEqual(await crowd.due(), { 0: 1 });
+  crowd.leave(0);
+  assert.deepEqual(await crowd.due(), { 1: 1 });
 });
 
 test("the oldest request gets the next slot", () => {
   const slots = new Slots(1), order = [];
-  const [first, , gone, older] = [5, 5, 1, 1].map((since, number) =>
-    slots.request(() => order.push(number), since));
-  for (const slot of [gone, first, older]) slot.release();
-  assert.deepEqual(order, [0, 3, 1]);
-});
-
-for (const [clock_ms, front] of [[10000, "0,1,2,3"], [10001, "1,2,3,4"]]) {
-  test(`after ${clock_ms} ms of the cluster's clock, the front is ${front}`, async (t) => {
-    const line = lineOf(t, 6);
-    await line.due();
-    line.refuse(0, { clock_ms });
-    const isUnsure = clock_ms > 10000; // a wait may have drawn the ticket earlier than it says
-    assert.equal(Object.keys(await line.due()).join(), isUnsure ? `0,${front}` : front);
-  });
-}
-
-test("a waiter whose wait has failed stays at a node, and another joins it", async (t) => {
-  const line = lineOf(t, 10);
-  await line.due();
-  line.sessions[0].unanswered++;
-  line.refuse(0);
-  assert.equal(Object.keys(await line.due()).join(), "0,1,2,3,4");
-});
-
-test("a waiter whose poll has failed keeps its turn, but holds up no other", async (t) => {
-  const line = lineOf(t, 10);
-  await line.due();
-  line.sessions[4].unanswered++;
-  line.refuse(4);
-  assert.equal(Object.keys(await line.due()).join(), "0,1,2,3");
-  line.leave(0);
-  assert.equal(Object.keys(await line.due()).join(), "1,2,3,4,5");
-});
-
-test("waiters that a grant has passed over hold up no other", async (t) => {
-  const line = lineOf(t, 10);
-  await line.due();
-  line.leave(2);
-  assert.equal(Object.keys(await line.due()).join(), "0,1,3,4,5,6");
+  const [first, gone, next] = [0, 1, 2, 3].map((number) => slots.request(() => order.push(number)));
+  for (const slot of [gone, first, next]) slot.release();
+  assert.deepEqual(order, [0, 2, 3]);
 });
 
 test("the pool finds the ready node, and reuses only open connections", async () => {

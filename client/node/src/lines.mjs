@@ -1,74 +1,63 @@
-// Orders the waiters of one client that ask for the same thing.
-import { performance } from "node:perf_hooks";
+// Keeps most of a crowd inside the process, since each ticket costs the cluster writes.
+
+/** @typedef {import("./session.mjs").Session} Session */
+/** @typedef {import("./types.mjs").Permit} Permit */
 
 /**
  * @typedef {object} Member
- * @property {number} index With `place`, the position of the refusal that drew its ticket.
- * @property {number} place
- * @property {number} lapsesAt When its ticket may expire.
- * @property {boolean} mayBeEarlier An unanswered request may have drawn its ticket before that.
- * @property {boolean} mayBeLater Its ticket may have been withdrawn and drawn again since.
- * @property {(rank: number, isLapsed: boolean) => void} setRank
+ * @property {string} line The name of its line.
+ * @property {number} holders How many such requests the cluster can grant without a release.
+ * @property {(isFirst: boolean) => void} moveToFront Is called again whenever the line moves.
  */
 
-export const POLLS_MAX = 8;
+const FRONT = 16; // so many of a line go to a node, and one more for each holder that a key admits
+const HOLDERS_MAX = 64; // a key that admits more is filled in several rounds
 
-// The cluster grants equal requests in the order of their tickets, so only the front of a line
-// needs to look for its turn. A reply names no ticket, but the refusal that drew it has a position.
+// The waiters for the same keys stand in one line, in order of arrival, whatever their weights.
+// The cluster grants such requests in order, so nobody waits here for a key that it could have.
 export class Lines {
-  /** @type {Map<string, Member[]>} oldest ticket first */
+  /** @type {Map<string, Member[]>} oldest first */
   #lines = new Map();
-  keptAt = -Infinity; // when a lapsed member found its ticket alive, unless the next did not
 
-  /** @param {string} name @param {Member} member must `leave` before its position changes */
-  join(name, member) {
-    const line = this.#lines.get(name) ?? [];
-    let at = line.length;
-    while (at && (line[at - 1].index - member.index || line[at - 1].place - member.place) > 0) at--;
-    line.splice(at, 0, member);
-    this.#lines.set(name, line);
+  /** @param {Member} member must `leave` once */
+  join(member) {
+    const line = this.#lines.get(member.line) ?? [];
+    this.#lines.set(member.line, line);
+    if (line.push(member) <= FRONT + member.holders) arrange(line);
   }
 
-  /** @param {string} name @param {Member} member */
-  leave(name, member) {
-    const line = this.#lines.get(name) ?? [], at = line.indexOf(member);
-    if (at >= 0) line.splice(at, 1);
-    if (!line.length) this.#lines.delete(name);
+  /** @param {Member} member */
+  leave(member) {
+    const line = this.#lines.get(member.line) ?? [];
+    line.splice(line.indexOf(member), 1);
+    if (line.length) arrange(line);
+    else this.#lines.delete(member.line);
   }
+}
 
-  /**
-   * Those that a grant has passed over are not where they seem. They would otherwise stay at the
-   * front, and each waiter behind them would find its turn only at its next poll.
-   * @param {string} name @param {Member} granted
-   */
-  noteGrant(name, granted) {
-    if (granted.mayBeEarlier) return;
-    const line = this.#lines.get(name) ?? [];
-    for (const member of line.slice(0, line.indexOf(granted))) member.mayBeLater = true;
+/** @param {Member[]} line */
+function arrange(line) {
+  for (const [index, member] of line.entries()) {
+    if (index >= FRONT + member.holders) return;
+    member.moveToFront(index === 0);
   }
+}
 
-  /**
-   * Tells each member how many are surely ahead of it. The lapsed ones count among themselves,
-   * since they draw new tickets behind the others.
-   * @param {string} name
-   * @param {number} aheadMax it skips the members that have more live ones ahead
-   * @param {Member} [joined] a live member, which learns that even if it is skipped
-   */
-  rank(name, aheadMax = Infinity, joined = undefined) {
-    const now = performance.now();
-    // The cluster's clock stands still while it is down. If tickets have survived that, the order
-    // of their polls does not matter, and they must be renewed before they do expire.
-    const abreast = now - this.keptAt < 1000 ? POLLS_MAX : 1;
-    let liveCount = 0, lapsedCount = 0;
-    for (const member of this.#lines.get(name) ?? []) {
-      if (liveCount > aheadMax) return joined?.setRank(joined.mayBeEarlier ? 0 : liveCount, false);
-      if (member === joined) joined = undefined;
-      if (now > member.lapsesAt) {
-        member.setRank(Math.floor(lapsedCount++ / abreast), true);
-      } else {
-        member.setRank(member.mayBeEarlier ? 0 : liveCount, false);
-        if (!member.mayBeLater) liveCount++;
-      }
-    }
-  }
+/**
+ * Returns a request's `line` and `holders`. It accepts invalid permits, which a node then reports.
+ * @param {Session} session @param {readonly Permit[]} [permits]
+ */
+export function lineOf({ names, label }, permits) {
+  /** @type {Permit[]} */
+  const named = Array.isArray(permits) ? permits.map(Object) : [];
+  const keys = new Set([label, ...named.map(({ key }) => key)]);
+  const isSemaphore = names.key !== label; // nobody else wants the key of its lease
+  const holders = isSemaphore ? Math.min(...named.map(holdersOf), HOLDERS_MAX) : 1;
+  return { line: JSON.stringify([...keys].sort()), holders };
+}
+
+/** @param {Permit} permit */
+function holdersOf({ exclusive, limit = Infinity, weight = 1 }) {
+  const count = Math.floor(limit / weight);
+  return count > 1 && !exclusive ? count : 1;
 }

@@ -15,8 +15,6 @@ import { ATTEMPT_MS, after, backoff, clearTimeout, setTimeout } from "./timers.m
 
 const LATE_MS = 50000; // after that, for a frozen node to wake up and report a grant
 
-export const OBSOLETE = new Error("the call is obsolete");
-
 export class Rpc {
   #pool; #credentials; #ttlMs; #onError;
 
@@ -36,11 +34,9 @@ export class Rpc {
    * it may still succeed, and hanging up on a wait would give up the place in the queue.
    * @param {Session} session @param {string} verb @param {Params} params
    * @param {AbortSignal} signal
-   * @param {() => boolean} [isObsolete] is asked before a request is sent while no other is under
-   *   way. If it is true, the call throws OBSOLETE.
    * @returns {Promise<Reply>}
    */
-  call(session, verb, params, signal, isObsolete) {
+  call(session, verb, params, signal) {
     const pauseMsMax = Math.min((params.ttl_ms ?? this.#ttlMs) / 4, 4000);
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
@@ -62,7 +58,6 @@ export class Rpc {
         const number = ++attempts, secret = this.#credentials.secret();
         const connection = await this.#pool.take(done.signal,
           { isUrgent: verb === "renew", needsReady: session.attempts.size + failures > 0 });
-        if (!session.attempts.size && isObsolete?.()) fail(OBSOLETE);
         if (done.signal.aborted) return this.#pool.put(connection);
         const dueMs = (params.wait_ms ?? 0) + Math.min(this.#pool.roundTripMs, pauseMsMax);
         timer = after(dueMs + backoff(1500, silences, pauseMsMax), () => {

@@ -5,7 +5,7 @@ import { Alarm } from "./timers.mjs";
 // A semaphore that serves its callers in order of arrival.
 export class Slots {
   #freeCount;
-  /** @type {{ since: number, grant: () => void }[]} oldest first */
+  /** @type {(() => void)[]} oldest first */
   #queue = [];
   succeededAt = -Infinity; // when a task of `run` last returned
 
@@ -20,27 +20,24 @@ export class Slots {
 
   /**
    * Joins the queue. The caller must release the result once, whether or not it was granted.
-   * @param {() => void} onGrant @param {number} since when the caller counts as having arrived
+   * @param {() => void} onGrant
    */
-  request(onGrant, since = performance.now()) {
+  request(onGrant) {
     const grant = () => {
       this.#freeCount--;
       slot.isGranted = true;
       onGrant();
     };
-    const entry = { since, grant };
     const slot = {
       isGranted: false,
       release: () => {
-        if (!slot.isGranted) return void this.#queue.splice(this.#queue.indexOf(entry), 1);
+        if (!slot.isGranted) return void this.#queue.splice(this.#queue.indexOf(grant), 1);
         this.#freeCount++;
-        this.#queue.shift()?.grant();
+        this.#queue.shift()?.();
       },
     };
-    let at = this.#queue.length;
-    while (at && this.#queue[at - 1].since > since) at--;
     if (this.#freeCount) grant();
-    else this.#queue.splice(at, 0, entry);
+    else this.#queue.push(grant);
     return slot;
   }
 
