@@ -26,6 +26,7 @@ type call struct {
 	last      *attempt      // still under way if the caller has left it
 	isUnknown bool          // an attempt may have taken effect unseen
 	trouble   *Error        // why the last attempt failed
+	onSend    func()        // if set, it runs after each attempt is queued on its connection
 }
 
 func (r *request) isRenewal() bool { return r.method == "renew" || r.method == "heartbeat" }
@@ -73,6 +74,9 @@ func (c *Client) run(ctx context.Context, k *call) error {
 		if n != nil {
 			k.timeout = k.wait + min(max(left, attemptMin), longest)
 			k.last = n.send(k.request)
+			if k.onSend != nil {
+				k.onSend()
+			}
 			select {
 			case <-k.last.done:
 			case <-ctx.Done():

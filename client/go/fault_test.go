@@ -36,7 +36,8 @@ func TestCancellationLeavesNothing(t *testing.T) {
 		for i := 0; i < 20; i++ {
 			waits = append(waits, startLock(ctx, c, key, long))
 		}
-		shared.awaitWaiting(t, key, 20)
+		awaitLine(t, c, 20)
+		shared.awaitWaiting(t, key, front)
 		cancel()
 		canceled := time.Now()
 		for _, wait := range waits {
@@ -111,7 +112,7 @@ func TestCloseLeavesNoGoroutineOrTicket(t *testing.T) {
 func TestCrowdWaitsInOrder(t *testing.T) {
 	groups, size := 20, 250
 	if testing.Short() {
-		groups, size = 4, 200 // more than one connection takes
+		groups, size = 4, 50
 	}
 	ctx := within(t, 4*hangLimit)
 	r, key := newRelay(t, 0), t.Name()
@@ -135,9 +136,9 @@ func TestCrowdWaitsInOrder(t *testing.T) {
 				}
 			}(group)
 		}
-		shared.awaitWaiting(t, key, (group+1)*size)
+		awaitLine(t, c, (group+1)*size)
 	}
-	time.Sleep(4 * time.Second) // Each waiter has to continue its ticket with another request.
+	time.Sleep(4 * time.Second) // Those at the front have to continue their tickets.
 	began := time.Now()
 	must(t, held.Unlock())
 	done.Wait()
@@ -147,7 +148,7 @@ func TestCrowdWaitsInOrder(t *testing.T) {
 		}
 	}
 	t.Logf("%d holders in %v on %d connections", len(entered), time.Since(began), r.accepted.Load())
-	if len(entered) != groups*size || r.accepted.Load() > 16 || !isFree(t, key) {
+	if len(entered) != groups*size || r.accepted.Load() > 1 || !isFree(t, key) {
 		t.Fail()
 	}
 }

@@ -46,6 +46,14 @@ func (p Permit) places() int {
 	return p.Limit / max(p.Weight, 1)
 }
 
+// isMalformed reports whether a node refuses the permit's numbers, whatever is held.
+func (p Permit) isMalformed() bool {
+	if p.Exclusive {
+		return p.Limit != 0 || p.Weight != 0 && p.Weight != 1
+	}
+	return p.Weight < 0 || p.places() < 1 || int64(max(p.Limit, p.Weight)) > math.MaxUint32
+}
+
 // usesOwnKey reports whether the lease is on a key that is named like its owner.
 func (o *Options) usesOwnKey(key string) bool { return o.Shared || o.Limit != 0 || key == "" }
 
