@@ -12,6 +12,7 @@ struct kept_ticket {
     struct tree_node node;
     struct list link;
     uint64_t hash;
+    uint64_t arrival;
 };
 
 static uint64_t hash_of(const struct op *op)
@@ -52,11 +53,12 @@ void kept_tickets_deinit(struct kept_tickets *tickets)
     keep_newest(tickets, 0);
 }
 
-void kept_tickets_add(struct kept_tickets *tickets, const struct op *op)
+void kept_tickets_add(struct kept_tickets *tickets, const struct op *op, uint64_t arrival)
 {
     kept_tickets_remove(tickets, op);
     struct kept_ticket *ticket = xcalloc(1, sizeof *ticket);
     ticket->hash = hash_of(op);
+    ticket->arrival = arrival;
     tree_insert(&tickets->by_hash, &ticket->node, slice_from(&ticket->hash, sizeof ticket->hash));
     list_init(&ticket->link);
     list_append(&tickets->by_age, &ticket->link);
@@ -74,4 +76,10 @@ void kept_tickets_remove(struct kept_tickets *tickets, const struct op *op)
 bool kept_tickets_has(const struct kept_tickets *tickets, const struct op *op)
 {
     return find(tickets, op) != NULL;
+}
+
+uint64_t kept_tickets_arrival(const struct kept_tickets *tickets, const struct op *op)
+{
+    const struct kept_ticket *ticket = find(tickets, op);
+    return ticket != NULL ? ticket->arrival : 0;
 }

@@ -18,9 +18,13 @@ struct kept_tickets {
 void kept_tickets_init(struct kept_tickets *tickets);
 void kept_tickets_deinit(struct kept_tickets *tickets);
 
-/* `op` names the ticket by its namespace, owner and first key. */
-void kept_tickets_add(struct kept_tickets *tickets, const struct op *op);
+/* `op` names the ticket by its namespace, owner and first key. `arrival` comes from
+ * waiter_continue(), or is 0 if the ticket's last acquire did not wait at this node. */
+void kept_tickets_add(struct kept_tickets *tickets, const struct op *op, uint64_t arrival);
 void kept_tickets_remove(struct kept_tickets *tickets, const struct op *op);
 bool kept_tickets_has(const struct kept_tickets *tickets, const struct op *op);
+
+/* Returns the `arrival` that the ticket was added with, or 0 if it is not kept. */
+uint64_t kept_tickets_arrival(const struct kept_tickets *tickets, const struct op *op);
 
 #endif

@@ -19,7 +19,8 @@
  * key is free.
  *
  * An `acquire` waits fairly. It waits after each refusal that left a ticket, and is resubmitted
- * when the state machine wakes that ticket, or to renew it (waiters_fair.c).
+ * when the state machine wakes that ticket, or to renew it (waiters_fair.c). Of a woken acquire and
+ * a take or claim of its key, the one that has waited longer is resubmitted first.
  *
  * A waiting request has exactly one key. With several, some would be granted and expire while the
  * client, unaware of them, waits for the rest; and two clients could wait for each other. Request
@@ -70,6 +71,10 @@ void waiters_destroy(struct waiters *waiters);
  * waiters_next() hands `request` back. Returns NULL if WAITERS_MAX requests are waiting already. */
 NODISCARD struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_t now_ns,
                                      uint64_t until_ns, void *request);
+
+/* Lets a new acquire count as waiting since `arrival`, which this function returned for the last
+ * acquire with the same ticket. 0 changes nothing. Returns the waiter's arrival, which is not 0. */
+uint64_t waiter_continue(struct waiter *waiter, uint64_t arrival);
 
 /* Records that the waiter's current submission was sent to the leader or the local replica. Only
  * the first call for a submission counts, so resends need not be reported. */

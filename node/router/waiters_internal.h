@@ -61,6 +61,8 @@ struct waiter {
     struct tree_node kin; /* node in the queue's tree `kin` or, for an acquire, `fair` */
     struct heap_node timer;
     uint64_t timer_ns;
+    /* Its arrival number or, if it continues a ticket, that of the ticket's first acquire. */
+    uint64_t arrival;
     uint64_t arrived_ns;
     uint64_t until_ns;
     uint64_t sent_ns; /* when the current submission was first sent; valid if `sent` */
