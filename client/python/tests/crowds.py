@@ -58,7 +58,7 @@ async def tasks():
 
 
 async def tickets():
-    """More wait for a semaphore than can wait at the node. The others poll, and keep a ticket."""
+    """More wait for a semaphore than can wait at the node. The others have no ticket."""
     async def enter():
         async with client.semaphore("pool", limit=2, ttl_ms=LONG_MS) as lease:
             order.append(lease.owner)
@@ -67,7 +67,7 @@ async def tickets():
     async with client.semaphore("pool", limit=2, weight=2, ttl_ms=TTL_MS) as lease:
         crowd = asyncio.gather(*(enter() for _ in range(CALLERS)))
         await asyncio.sleep(TTL_MS / 1000)
-        while (await client.describe("pool")).waiting < CALLERS:
+        while (await client.describe("pool")).waiting < FILES // 4:
             await asyncio.sleep(0.05)
         assert lease.holds() and not order
     await crowd

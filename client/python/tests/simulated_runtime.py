@@ -118,7 +118,7 @@ class _Latch(Latch):
         for thread in self._waiters:
             self._runtime.wake(thread)
 
-    async def wait(self, until_ns=NEVER_NS):
+    async def wait(self, until_ns=NEVER_NS, crowd=0):
         runtime, thread = self._runtime, self._runtime.current()
         if not self.is_open and not (until_ns < NEVER_NS and runtime.times_out()):
             await runtime.wait_in(self._waiters, until_ns)

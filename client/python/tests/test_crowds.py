@@ -1,11 +1,11 @@
 """No number of callers starves a renewal, and every waiter gets its turn. See crowds.py."""
 
 import asyncio
+import signal
 import subprocess
 import sys
 import threading
-import time
-from functools import partial
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -14,9 +14,22 @@ from harness import Cluster
 from keeper_bed import LONG_MS, wait_for
 from tenure import Client, aio
 from tenure._internal.lease.releasing import Release
-from tenure._internal.rpc import lines, slots, waiting
+from tenure._internal.rpc import threads, waiting
 
 PROGRAM = Path(__file__).with_name("crowds.py")
+FRONT = 17  # of the line for a lock
+WAITERS = """
+import asyncio, sys, tenure.aio
+
+async def main():
+    client = tenure.aio.Client(sys.argv[1], deadline_ms=60_000)
+    crowd = asyncio.gather(*(client.lock("box", ttl_ms=600_000).acquire() for _ in range(150)))
+    await asyncio.sleep(1)
+    print(flush=True)
+    await crowd
+
+asyncio.run(main())
+"""
 
 
 @pytest.mark.parametrize("crowd", ["tasks", "threads", "tickets", "other_files"])
@@ -48,23 +61,21 @@ def test_few_threads_of_a_crowd_wait_at_the_network_port_through_a_restart(monke
     async def record(waiter, request, *how):
         if (request.wait_ms or 0) > 1 and not is_released:
             at_node.add(request.owner)
-        asked.add(request.owner)
         await ask(waiter, request, *how)
 
     def lock():
         with client.lock("box", ttl_ms=LONG_MS, fair=True) as lease:
             tokens.append(lease.token)
 
-    asked, at_node, tokens, is_released, ask = set(), set(), [], False, waiting._Waiter._ask
+    at_node, tokens, is_released, ask = set(), [], False, waiting._Waiter._ask
     monkeypatch.setattr(waiting._Waiter, "_ask", record)
-    monkeypatch.setattr(lines, "_SHORT", 8)
     crowd = [threading.Thread(target=lock, daemon=True) for _ in range(100)]
     with Cluster(1, with_api=True) as cluster:
         with Client(cluster.url(token_file=cluster.token_file()), deadline_ms=60_000) as client:
             client.claim("box", ttl_ms=LONG_MS)
             for thread in crowd:
                 thread.start()
-            wait_for(lambda: len(asked) == len(crowd), "all wait")
+            wait_for(lambda: client.describe("box").waiting == FRONT, "the front waits")
             cluster.nodes[0].kill()
             cluster.restart(cluster.nodes[0])
             assert client.owner("box") is not None
@@ -72,86 +83,39 @@ def test_few_threads_of_a_crowd_wait_at_the_network_port_through_a_restart(monke
             client.release("box")
             for thread in crowd:
                 thread.join(60)
-    assert len(at_node) <= 70 and len(set(tokens)) == len(crowd)
+    assert len(at_node) == FRONT and len(set(tokens)) == len(crowd)
 
 
-@pytest.fixture
-def asks(monkeypatch) -> list[str]:
-    """Leaves one place at the node, and returns the owners of the calls that waiters make.
-
-    A poll counts once it is answered, because calls on two connections can overtake each other."""
-    async def record(waiter, request, *how):
-        is_poll = (request.wait_ms or 0) <= 1
-        if not is_poll:
-            owners.append(request.owner)
-        await ask(waiter, request, *how)
-        if is_poll:
-            owners.append(request.owner)
-
-    owners, ask, size = [], waiting._Waiter._ask, slots._size
-    monkeypatch.setattr(slots, "_size", lambda lane: 1 if lane is slots.Lane.WAIT else size(lane))
-    monkeypatch.setattr(waiting._Waiter, "_ask", record)
-    return owners
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGKILL])
+def test_a_process_that_ends_with_a_crowd_of_remote_waiters_leaves_no_ticket(environment, ending):
+    with Cluster(1, with_api=True) as cluster, Client(cluster.nodes[0].socket_path) as client:
+        client.claim("box", ttl_ms=LONG_MS)
+        command = [sys.executable, "-c", WAITERS, cluster.url(token_file=cluster.token_file())]
+        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as process:
+            try:
+                process.stdout.readline()
+                wait_for(lambda: client.describe("box").waiting >= FRONT, "the front waits")
+                tickets, withdrawn = client.describe("box").waiting, withdrawals(cluster)
+            finally:
+                process.send_signal(ending)
+        wait_for(lambda: client.describe("box").waiting == 0, "no ticket is left")
+        assert withdrawals(cluster) - withdrawn == tickets == FRONT  # None had to expire.
 
 
-async def line_up(asks: list[str], call, owners: list[str]) -> list[asyncio.Task]:
-    tasks = []
-    for owner in owners:
-        tasks.append(asyncio.create_task(call(ttl_ms=LONG_MS, wait_ms=60_000, owner=owner)))
-        while owner not in asks:
-            await asyncio.sleep(0.001)
-    return tasks
+def withdrawals(cluster):
+    with cluster.nodes[0].api() as api:
+        return api.result("metrics")["fields"]["tenure_tickets_withdrawn_total"]
 
 
-@pytest.mark.parametrize("verb", ["acquire", "claim"])
-def test_only_the_first_of_equal_waiters_polls_often(node, space, asks, verb):
-    """The others renew a ticket every 3.3 s, or have none. The next polls when the first leaves."""
-    async def main():
-        async with aio.Client(node.socket_path, namespace=space) as client:
-            await client.claim("box", ttl_ms=LONG_MS, owner="you")
-            owners = [f"w{number}" for number in range(20)]
-            tasks = await line_up(asks, partial(getattr(client, verb), "box"), owners)
-            began_s = time.monotonic()
-            for first in owners[1:3]:
-                while asks.count(first) < 6:
-                    await asyncio.sleep(0.01)
-                tasks[owners.index(first)].cancel()
-            renewals = (time.monotonic() - began_s) // 3 + 1 if verb == "acquire" else 0
-            most = max(map(asks.count, owners[8:]))
-            for task in tasks:
-                task.cancel()
-            await asyncio.wait(tasks)
-            assert most <= 1 + renewals
+def test_the_threads_of_a_crowd_do_not_each_wake_once_a_second(monkeypatch):
+    """Thousands that did so would fight for the GIL, and stop the thread whose turn it is."""
+    def sleep(_acquire, _blocking, length_s):
+        lengths_s.append(length_s)
+        latch.open()
 
-    asyncio.run(main())
-
-
-def test_a_claim_behind_others_is_granted_once_its_owner_has_the_key(node, space, asks):
-    async def main():
-        async with aio.Client(node.socket_path, namespace=space) as client:
-            await client.claim("box", ttl_ms=LONG_MS, owner="you")
-            *others, mine = await line_up(asks, partial(client.claim, "box"), ["a", "b", "me"])
-            await client.take("box", ttl_ms=LONG_MS, owner="me")
-            assert await asyncio.wait_for(mine, 30)
-            for task in others:
-                task.cancel()
-            await asyncio.wait(others)
-
-    asyncio.run(main())
-
-
-def test_a_waiter_that_gets_a_slot_leaves_its_line(node, space, asks):
-    """Its ticket may end with its connection, so it cannot stand in for those behind it."""
-    async def main():
-        async with aio.Client(node.socket_path, namespace=space) as client:
-            await client.claim("box", ttl_ms=LONG_MS, owner="you")
-            tasks = await line_up(asks, partial(client.acquire, "box"), ["a", "b", "c", "d"])
-            tasks[0].cancel()  # b gets its slot
-            while asks.count("c") < 8 and asks.count("d") < 4:
-                await asyncio.sleep(0.01)
-            for task in tasks:
-                task.cancel()
-            await asyncio.wait(tasks)
-            assert asks.count("c") >= 8
-
-    asyncio.run(main())
+    lengths_s, latch = [], threads.THREADS.latch()
+    monkeypatch.setattr(threads, "wait_in_process", sleep)
+    with ThreadPoolExecutor(1) as pool:
+        assert pool.submit(asyncio.run, latch.wait(crowd=2000)).result()
+    assert lengths_s == [20]

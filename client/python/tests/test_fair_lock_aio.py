@@ -51,17 +51,17 @@ async def test_cancelled_waiters_leave_nothing_and_exceed_no_limit(client, keepe
 async def test_a_waiter_that_is_cancelled_between_two_calls_withdraws(client, keeper, monkeypatch):
     """Without a place to wait at the node it polls, so no closed connection ends its ticket."""
     monkeypatch.setattr("tenure._internal.rpc.slots._size", lambda lane: 1)
-    await client.claim("box", ttl_ms=LONG_MS, owner="you")
-    calls = [client.acquire("box", ttl_ms=LONG_MS, wait_ms=LONG_MS, owner="first"),
+    await client.claim_many(["first", "box", "lock"], ttl_ms=LONG_MS, owner="you")
+    calls = [client.acquire("first", ttl_ms=LONG_MS, wait_ms=LONG_MS),
              client.acquire("box", ttl_ms=LONG_MS, wait_ms=LONG_MS),
-             client.lock("box", ttl_ms=LONG_MS, fair=True).acquire()]
+             client.lock("lock", ttl_ms=LONG_MS, fair=True).acquire()]
     tasks = [asyncio.create_task(call) for call in calls]
 
     async def all_wait():
-        return (await client.describe("box")).waiting == 3
+        return len(await client.queues()) == 3
 
     await until(all_wait)
     for task in reversed(tasks):
         task.cancel()
         await asyncio.wait([task])
-    assert (await client.describe("box")).waiting == 0
+    assert await client.queues() == []

@@ -1,4 +1,4 @@
-"""Crowds of equal waiters in virtual time: how many need a connection, their order, their pace."""
+"""Crowds of waiters in virtual time: how many have a ticket, their order, and what they cost."""
 
 import asyncio
 import sys
@@ -7,14 +7,17 @@ from itertools import pairwise
 
 import pytest
 
-from tenure import Kind, LockTimeoutError, Permit, aio
-from tenure._internal.rpc import contender, lines, slots
+from tenure import InvalidError, Kind, LockTimeoutError, Permit, TenureError, aio
+from tenure._internal.rpc import lines, slots, tasks, waiting
+from tenure.testing import Limits
+from virtual_time import Fault
 
 pytestmark = pytest.mark.pure
 
 TTL_MS, WAIT_MS = 600_000, 500_000  # A ticket lives for 10 s.
 STEP_MS = 20  # The node looks at its waiters every 10 ms.
 CROWD = list(range(40))
+FRONT = 17  # of the line for a key that admits one holder
 FEW = 20
 
 ASKS = {
@@ -25,15 +28,9 @@ ASKS = {
 
 
 @pytest.fixture
-def network_port(monkeypatch):
-    """The lines work as at the network port, which the node in memory lacks."""
-    monkeypatch.setattr(contender.Contender, "_is_remote", True)
-
-
-@pytest.fixture
-def remote(network_port, monkeypatch):
-    """CROWD makes a long line."""
-    monkeypatch.setattr(lines, "_SHORT", 8)
+def remote(monkeypatch):
+    """The waits work as at the network port, which the node in memory lacks."""
+    monkeypatch.setattr(waiting._Waiter, "_is_remote", lambda _: True)
 
 
 @pytest.fixture
@@ -47,6 +44,12 @@ def scarce(request):
     request.getfixturevalue(request.param)
 
 
+@pytest.fixture(params=["socket", "remote"])
+def path(request):
+    if request.param == "remote":
+        request.getfixturevalue("remote")
+
+
 class Crowd:
     """Waiters behind the holder of "box". Each notes when it is served, and releases at once."""
 
@@ -54,20 +57,27 @@ class Crowd:
         self.world, self.holder, self.client = world, world.client("you"), world.client()
         self.tasks, self.served_ms = [], {}
 
-    async def gather(self, call, names=CROWD):
+    async def gather(self, call, names=CROWD, step_ms=STEP_MS):
         await self.holder.claim("box", ttl_ms=TTL_MS)
         for name in names:
             self.tasks.append(asyncio.create_task(call(name)))
-            await self.world.at(self.world.ms + STEP_MS)
+            if step_ms:
+                await self.world.at(self.world.ms + step_ms)
         return self
 
-    async def gather_locks(self, kind, names=CROWD, client=None):
+    async def gather_locks(self, kind, names=CROWD, client=None, step_ms=STEP_MS):
         async def call(name):
             lease = await ASKS[kind](client or self.client, ttl_ms=TTL_MS)
             self.served_ms[name] = self.world.ms
             await lease.release()
 
-        return await self.gather(call, names)
+        return await self.gather(call, names, step_ms)
+
+    async def burst(self, kind, count):
+        """So many locks arrive at once."""
+        await self.gather_locks(kind, range(count), step_ms=0)
+        await self.world.at(self.world.ms + 200)
+        return self
 
     async def fill_slots(self):
         """Two waits for another key, which never end."""
@@ -94,65 +104,129 @@ async def outage(world, length_ms):
     world.node._clock_offset_ms += length_ms
 
 
-async def test_few_waiters_of_a_key_wait_at_the_node_and_all_keep_their_order(world, remote):
+async def test_only_the_front_has_tickets_and_all_keep_their_order(world, path):
     crowd = await Crowd(world).gather_locks("fair lock")
     await world.at(55_000)  # Each wait has needed a second call by then.
-    assert len(world.node._waiters) <= FEW
+    assert len(world.node._waiters) == (await crowd.holder.describe("box")).waiting == FRONT
     assert await crowd.drain() <= STEP_MS
-    assert list(crowd.served_ms)[FEW:] == CROWD[FEW:]
+    assert list(crowd.served_ms) == CROWD
 
 
-@pytest.mark.parametrize("length_ms", [1000, 12_000])
-async def test_all_waiters_for_a_plain_lock_return_to_the_node(world, remote, length_ms):
-    crowd = await Crowd(world).gather_locks("lock")
-    await outage(world, length_ms)
-    await world.at(world.ms + 2000)
-    assert len(world.node._waiters) == len(CROWD)
-    assert await crowd.drain() <= STEP_MS
+async def test_readers_and_writers_keep_their_order(world):
+    async def call(name):
+        async with crowd.client.lock("box", ttl_ms=TTL_MS, shared=name % 2 == 0):
+            crowd.served_ms[name] = world.ms
+
+    crowd = Crowd(world)
+    await crowd.gather(call, range(100))
+    await crowd.drain()
+    assert list(crowd.served_ms) == list(range(100))
+
+
+@pytest.mark.parametrize("kind", ASKS)
+async def test_a_hold_in_a_crowd_takes_three_requests(world, scarce, kind):
+    """A try, a wait and a release. The node adds one write, which grants the wait."""
+    crowd = await Crowd(world).burst(kind, 300)
+    await crowd.drain()
+    assert len(crowd.served_ms) == 300 and len(world.node.requests) <= 3 * 300 + FEW
+
+
+async def test_a_long_line_that_stands_still_asks_no_more_than_a_short_one(world, scarce):
+    async def requests_in_a_minute(count):
+        await crowd.burst("fair lock", count)
+        before = len(world.node.requests)
+        await world.at(world.ms + 60_000)
+        return len(world.node.requests) - before
+
+    crowd = Crowd(world)
+    short = await requests_in_a_minute(FEW)
+    assert await requests_in_a_minute(300) <= short
+
+
+async def test_the_tasks_of_a_line_sleep_until_their_turn(world, monkeypatch):
+    await Crowd(world).burst("fair lock", 300)
+    sleeps, sleep = [], tasks._Waiters.sleep
+    monkeypatch.setattr(tasks._Waiters, "sleep", lambda *how: sleeps.append(1) or sleep(*how))
+    await world.at(world.ms + 10_000)
+    assert len(sleeps) <= 10 * FEW  # Those at the node look for a shutdown each second.
+
+
+async def test_a_suspend_counts_against_the_wait_of_a_task_in_a_line(world):
+    crowd = await Crowd(world).burst("fair lock", FEW)
+    late = asyncio.create_task(ASKS["fair lock"](crowd.client, ttl_ms=TTL_MS, wait_ms=20_000))
+    await asyncio.sleep(1)
+    loop_time = world.loop.time
+    world.now_ns += 30 * 10**9
+    world.loop.time = lambda: loop_time() - 30
+    await asyncio.sleep(1.1)
+    assert isinstance(late.exception(), LockTimeoutError)
+
+
+@pytest.mark.parametrize("kind", ASKS)
+async def test_the_waiters_of_a_dead_host_block_a_key_for_one_ttl(world, remote, kind):
+    """The node receives nothing more from the host, and sees no connection close."""
+    for _ in range(10):
+        asyncio.create_task(ASKS[kind](world.client(), ttl_ms=10_000))
+    await world.at(1000)
+    world.node.fault = lambda method: Fault.IGNORE
+    await world.at(11_100)
+    world.node.fault = lambda method: None
+    assert await world.client("you").acquire("box", ttl_ms=TTL_MS)
+
+
+async def test_locks_wait_in_their_line_while_the_queue_is_full(world):
+    world.node._table.limits = Limits(tickets_per_key_max=3)
+    crowd = await Crowd(world).burst("fair lock", 100)
+    before = len(world.node.requests)
+    await world.at(world.ms + 10_000)
+    assert len(world.node.requests) - before <= 10 * FRONT
+    await crowd.drain()
+    assert len(crowd.served_ms) == 100
+
+
+async def test_a_lock_that_never_gets_a_ticket_times_out(world):
+    world.node._table.limits = Limits(tickets_per_key_max=3)
+    crowd = await Crowd(world).burst("fair lock", 3)
+    began_ms = world.ms
+    with pytest.raises(LockTimeoutError):
+        await ASKS["fair lock"](crowd.client, ttl_ms=TTL_MS, wait_ms=2500)
+    assert world.ms - began_ms == pytest.approx(2500, abs=STEP_MS)
 
 
 @pytest.mark.parametrize("kind", ["fair lock", "semaphore"])
-async def test_a_crowd_comes_back_from_an_outage_in_its_order(world, remote, kind):
+async def test_a_crowd_comes_back_from_a_short_outage_in_its_order(world, path, kind):
     crowd = await Crowd(world).gather_locks(kind)
     await outage(world, 1000)
     await world.at(world.ms + 2000)
-    assert len(world.node._waiters) <= FEW + 10  # The old front waits beside a new one.
+    assert len(world.node._waiters) == FRONT
     assert await crowd.drain() <= STEP_MS
     assert list(crowd.served_ms) == CROWD
 
 
 # The later outage spans the end of a call.
-@pytest.mark.parametrize("kind, before_ms", [("semaphore", 0), ("fair lock", 35_000)])
-async def test_waiters_whose_tickets_have_expired_rejoin_their_line(world, scarce, kind, before_ms):
+@pytest.mark.parametrize("kind, before_ms", [("lock", 0), ("semaphore", 0), ("fair lock", 35_000)])
+async def test_only_the_front_loses_its_order_in_a_long_outage(world, scarce, kind, before_ms):
     crowd = await Crowd(world).gather_locks(kind)
     await world.at(world.ms + before_ms)
     await outage(world, 20_000)
-    assert await crowd.drain() <= 500 + STEP_MS  # the longest pause between attempts to connect
-    assert list(crowd.served_ms) == CROWD
-    assert crowd.served_ms[CROWD[-1]] - crowd.served_ms[0] <= len(CROWD) * STEP_MS
-
-
-async def test_waiters_give_way_to_earlier_ones_whose_tickets_have_expired(world, scarce):
-    crowd = await Crowd(world).gather_locks("fair lock")
-    await outage(world, 9400)  # Only the tickets of the later waiters outlast it.
     await world.at(world.ms + 2000)
-    assert await crowd.drain() <= 100 + STEP_MS
-    assert list(crowd.served_ms) == CROWD
+    assert await crowd.drain() <= STEP_MS
+    served = list(crowd.served_ms)
+    assert sorted(served[:FRONT]) + served[FRONT:] == CROWD
 
 
-async def test_a_newcomer_in_an_outage_stays_behind_the_expired_tickets(world, remote):
-    crowd = await Crowd(world).gather_locks("fair lock")
+async def test_a_whole_line_gives_up_on_a_dead_node_together(world):
+    crowd = await Crowd(world).burst("fair lock", 60)
+    world.node.crash()
+    await world.at(world.ms + 130_000)
+    assert all(isinstance(task.exception(), TenureError) for task in crowd.tasks)
 
-    async def come_late():
-        await world.at(world.ms + 19_000)
-        await crowd.client.acquire("box", ttl_ms=TTL_MS, wait_ms=WAIT_MS)
-        crowd.served_ms["late"] = world.ms
-        await crowd.client.release("box")
 
-    crowd.tasks.append(asyncio.create_task(come_late()))
-    await outage(world, 20_000)
-    await crowd.drain()
-    assert list(crowd.served_ms) == [*CROWD, "late"]
+async def test_a_shutdown_ends_a_whole_line(world):
+    crowd = await Crowd(world).burst("fair lock", 60)
+    await crowd.client.shutdown()
+    assert all(isinstance(task.exception(), InvalidError) for task in crowd.tasks)
+    assert (await crowd.holder.describe("box")).waiting == 0
 
 
 async def test_no_pause_follows_when_the_front_loses_its_tickets(world, scarce):
@@ -165,29 +239,20 @@ async def test_no_pause_follows_when_the_front_loses_its_tickets(world, scarce):
     assert await crowd.drain() <= 100 + STEP_MS
 
 
-async def test_a_front_whose_tickets_were_replaced_unnoticed_holds_the_line_up_once(world, remote):
+async def test_another_program_waits_only_for_the_front(world, tmp_path):
+    (tmp_path / "other").symlink_to(world.node.socket_path)  # Clients of one path share a line.
     crowd = await Crowd(world).gather_locks("fair lock")
-    for waiter in (await crowd.holder.describe("box")).waiters[:FEW]:
-        if any(one.request.owner == waiter.owner.encode() for one in world.node._waiters._waiters):
-            await crowd.holder.withdraw("box", owner=waiter.owner)
-    began_ms = world.ms
-    await crowd.drain()
-    assert world.ms - began_ms <= 1000 + len(CROWD) * STEP_MS
-
-
-async def test_a_waiter_behind_the_front_keeps_its_place_before_other_programs(world, remote):
-    crowd = await Crowd(world).gather_locks("fair lock")
-    await crowd.gather_locks("semaphore", ["other"], world.client("other"))
-    await world.at(12_000)
-    await crowd.drain()
-    assert list(crowd.served_ms) == [*CROWD, "other"]
+    async with aio.Client(tmp_path / "other") as other:
+        await crowd.gather_locks("fair lock", ["other"], other)
+        await crowd.drain()
+    assert list(crowd.served_ms) == [*CROWD[:FRONT], "other", *CROWD[FRONT:]]
 
 
 @pytest.mark.parametrize("kind", ["lock", "fair lock"])
-@pytest.mark.parametrize("burst, ours, theirs", [(0, 6, 4), (0, 12, 4), (0, 30, 9), (8, 6, 4)])
+@pytest.mark.parametrize("burst, ours, theirs", [(0, 6, 4), (0, 12, 4), (8, 6, 4)])
 async def test_two_programs_share_a_lock_by_their_numbers_of_waiters(
         world, remote, tmp_path, kind, burst, ours, theirs):
-    """A line of nine is short. The callers of a burst take one turn each."""
+    """The callers of a burst take one turn each."""
     async def work(client, stays):
         while len(served) < 3 * len(callers):
             lease = await ASKS[kind](client, ttl_ms=TTL_MS)
@@ -197,7 +262,7 @@ async def test_two_programs_share_a_lock_by_their_numbers_of_waiters(
             if not stays:
                 break
 
-    (tmp_path / "other").symlink_to(world.node.socket_path)  # Clients of one path share a line.
+    (tmp_path / "other").symlink_to(world.node.socket_path)
     served, we = [], world.client()
     async with aio.Client(tmp_path / "other") as they:
         callers = [(we, False)] * burst + [(we, True)] * ours + [(they, True)] * theirs
@@ -236,22 +301,6 @@ async def test_a_wait_takes_arguments_that_have_no_hash(world, permits):
     assert (await client.withdraw(Text("box"))).count == 0
 
 
-async def test_the_waiters_of_a_thread_pool_keep_their_places_in_a_stall(world, network_port):
-    crowd = await Crowd(world).gather_locks("fair lock", range(64))
-    world.node._tick()
-    world.node._clock_offset_ms += 11_000  # The node renews tickets meanwhile, the client does not.
-    await crowd.gather_locks("semaphore", ["other"], world.client("other"))
-    await crowd.drain()
-    assert list(crowd.served_ms) == [*range(64), "other"]
-
-
-@pytest.mark.parametrize("kind, method", [("fair lock", "acquire"), ("lock", "claim")])
-async def test_the_waiters_of_a_thread_pool_do_not_poll(world, network_port, kind, method):
-    crowd = await Crowd(world).gather_locks(kind, range(64))
-    await crowd.drain()
-    assert len(world.node.times(method)) == 2 * 64 + (method == "claim")  # a try and a wait each
-
-
 async def test_a_wait_that_ends_behind_the_front_makes_two_calls(world, remote):
     async def call(name):
         wait_ms = WAIT_MS if name != "brief" else 500
@@ -262,7 +311,7 @@ async def test_a_wait_that_ends_behind_the_front_makes_two_calls(world, remote):
     before, began_ms = len(world.node.times("acquire")), world.ms
     assert not await call("brief") and world.ms >= began_ms + 500
     assert len(world.node.times("acquire")) == before + 2
-    assert (await crowd.holder.describe("box")).waiting == FEW
+    assert (await crowd.holder.describe("box")).waiting == FRONT
 
 
 async def test_a_lone_waiter_without_a_slot_polls_ten_times_a_second(world, few_slots):
@@ -272,7 +321,20 @@ async def test_a_lone_waiter_without_a_slot_polls_ten_times_a_second(world, few_
     assert len(world.node.times("acquire")) <= 1 + 10
 
 
-async def test_waiters_for_distinct_keys_make_one_call_each(world, remote):
+@pytest.mark.parametrize("kind", ["lock", "fair lock"])
+async def test_only_the_first_of_a_line_without_slots_polls(world, few_slots, kind):
+    crowd = await Crowd(world).fill_slots()
+    await crowd.gather_locks(kind)
+    crowd.tasks.pop(0).cancel()  # The second takes over.
+    await world.at(world.ms + STEP_MS)
+    before = len(world.node.requests)
+    await world.at(world.ms + 1000)
+    assert 9 <= len(world.node.requests) - before <= 10
+    await crowd.drain()
+    assert list(crowd.served_ms) == CROWD[1:]
+
+
+async def test_waiters_for_distinct_keys_make_one_call_each(world):
     holder, client, keys = world.client("you"), world.client(), list(map(str, CROWD))
     await holder.claim_many(keys, ttl_ms=TTL_MS)
     waits = asyncio.gather(*(client.acquire(key, ttl_ms=TTL_MS, wait_ms=40_000) for key in keys))
@@ -345,17 +407,18 @@ async def test_a_lock_that_has_timed_out_queues_at_the_end(world, remote):
 @pytest.mark.parametrize("verb", ["claim", "acquire"])
 async def test_the_other_waits_of_an_owner_end_with_its_grant(world, scarce, verb):
     async def call(name):
-        owner = "a" if name in (10, 12) else str(name)
+        owner = "a" if name in (10, 30, 32) else str(name)
         await getattr(crowd.client, verb)("box", ttl_ms=TTL_MS, wait_ms=WAIT_MS, owner=owner)
         crowd.served_ms[name] = world.ms
         if owner != "a":
             await crowd.client.release("box", owner=owner)
 
     crowd = await Crowd(world).fill_slots()
-    await crowd.gather(call, CROWD[:13])
+    await crowd.gather(call, CROWD)
+    crowd.tasks[30].cancel()
     await crowd.holder.release("box")
-    await crowd.tasks[12]
-    assert crowd.served_ms[12] - crowd.served_ms[10] <= STEP_MS
+    await crowd.tasks[32]
+    assert crowd.served_ms[32] - crowd.served_ms[10] <= STEP_MS
 
 
 async def test_a_final_refusal_ends_a_wait_behind_the_front(world, remote):
@@ -368,12 +431,9 @@ async def test_a_final_refusal_ends_a_wait_behind_the_front(world, remote):
     assert crowd.tasks[-1].result().kind is Kind.STALE
 
 
-@pytest.mark.parametrize("path", ["socket", "network_port"])
-async def test_a_fair_waiter_costs_no_more_in_a_long_line(world, request, monkeypatch, path):
-    """Counts the steps in ``lines``. At the socket, half of the waiters have a slot."""
-    if path == "network_port":
-        request.getfixturevalue("remote")
-    client, size, steps = world.client(), slots._size, 0
+async def test_a_fair_waiter_costs_no_more_in_a_long_line(world, path):
+    """Counts the steps in ``lines``."""
+    client, steps = world.client(), 0
 
     def trace(frame, *_):
         nonlocal steps
@@ -384,8 +444,6 @@ async def test_a_fair_waiter_costs_no_more_in_a_long_line(world, request, monkey
         await (await ASKS["fair lock"](client, ttl_ms=TTL_MS)).release()
 
     async def steps_each(count):
-        monkeypatch.setattr(
-            slots, "_size", lambda lane: count // 2 if lane is slots.Lane.WAIT else size(lane))
         held = await ASKS["fair lock"](client, ttl_ms=TTL_MS)
         before, tracer = steps, sys.gettrace()
         sys.settrace(trace)
@@ -398,23 +456,4 @@ async def test_a_fair_waiter_costs_no_more_in_a_long_line(world, request, monkey
             sys.settrace(tracer)
         return (steps - before) / count
 
-    assert await steps_each(120) < 1.3 * await steps_each(30)
-
-
-def test_joining_and_leaving_a_long_line_takes_few_comparisons():
-    class Index(int):
-        def __eq__(self, other):
-            compared.append(other)
-            return int(self) == int(other)
-
-    compared, line = [], lines.Line(1, has_rear=True)
-    members = [lines.Member(str(number), "box", lambda: None) for number in range(500)]
-    for member in members:
-        line.put(member)
-    for number, member in enumerate(members):
-        member.rank = (Index(number), 0)
-        line.put(member)
-    assert list(line.members()) == members
-    for member in members:
-        line.remove(member)
-    assert len(line) == 0 and len(compared) < 100 * len(members)
+    assert await steps_each(500) < 1.2 * await steps_each(50)
