@@ -100,11 +100,11 @@ def load_command(workload, connections, seconds, addresses, *options):
             str(connections), str(seconds), ",".join(addresses)]
 
 
-def python_command(folder, system, address, way, callers):
-    """One second of python_load.py, which keeps its byte code in that folder."""
+def python_command(folder, system, address, way, callers, seconds=1):
+    """A run of python_load.py, which keeps its byte code in that folder."""
     return ["env", f"PYTHONPATH={python_libraries()}", sys.executable, "-X",
             f"pycache_prefix={folder}/pycache", os.path.join(ROOT, "tests/bench/python_load.py"),
-            system, address, way, str(callers), "1"]
+            system, address, way, str(callers), str(seconds)]
 
 
 def run_json(*command):

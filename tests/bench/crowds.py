@@ -1,7 +1,8 @@
 #!/usr/bin/python3 -B
-"""How a program with many callers comes back from an outage: see crowd/README.md.
+"""What long lines cost, and how many callers come back from an outage: see crowd/README.md.
 
-  tests/bench/crowds.py                       every client, shape and fault of the table
+  tests/bench/crowds.py                       every client, shape and fault of the tables
+  tests/bench/crowds.py --shapes lines --clients asyncio --lengths 200,2000
   tests/bench/crowds.py --clients c --shapes one_key --faults calm,drops
   tests/bench/crowds.py --against DIR         in turns with the tree that is built in DIR/build/dev
   tests/bench/crowds.py --busy 8 --jobs 2     beside eight processes that only compute
@@ -17,12 +18,13 @@ a bound. The bounds on times count only without --busy and --jobs, and need the 
 import argparse
 import contextlib
 import dataclasses
+import functools
 import itertools
 import os
 import resource
 import subprocess
 import sys
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import Executor, ProcessPoolExecutor
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path += [os.path.join(HERE, name) for name in ("crowd", "../cluster/support", "../compat")]
@@ -43,11 +45,14 @@ def parse():
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     for option, default, others in (("clients", "c,threads,asyncio,node,go", "etcd,redis-py"),
-                                    ("shapes", "distinct,one_key", "own_keys"),
+                                    ("shapes", "lines,distinct,one_key", "own_keys"),
                                     ("faults", "calm,killed,restart,drops,resets", "frozen")):
         parser.add_argument(f"--{option}", type=names_of(*f"{default},{others}".split(",")),
                             default=default, help=f"by default {default}; also {others}")
     parser.add_argument("--callers", type=int, default=500, metavar="COUNT")
+    parser.add_argument("--lengths", default="200,2000,10000", metavar="COUNTS",
+                        type=lambda text: sorted(map(int, text.split(","))),
+                        help="of the lines; by default %(default)s")
     parser.add_argument("--round-trip", type=int, default=0, metavar="MS", help="to the servers")
     parser.add_argument("--busy", type=int, default=0, metavar="COUNT")
     parser.add_argument("--jobs", type=int, default=1, metavar="COUNT", help="cells at a time")
@@ -65,12 +70,11 @@ def makes_sense(cell):
     return cell.shape == "distinct" or cell.client not in ("etcd", "redis-py")
 
 
-def play_in(tree, cell):
+def play_in(play, tree, *arguments):
     """Returns the figures, or why there are none."""
-    from crowd_cell import play
     os.environ["TENURE_HOLDERS_TREE"] = tree
     try:
-        return play(cell)
+        return play(*arguments)
     except Exception as failure:
         return repr(failure)
 
@@ -87,10 +91,60 @@ def computing(count):
             process.wait()
 
 
-def print_row(names, values):
+def print_row(names, columns=(), values=()):
     print(*(f"{name:8}" for name in names),
           *(f"{value:>{len(column)}{'.2f' if isinstance(value, float) else ''}}"
-            for column, value in zip(COLUMNS, values)), flush=True)
+            for column, value in zip(columns, values)), flush=True)
+
+
+def run_lines(options: argparse.Namespace, trees: list[str], pool: Executor) -> list[str]:
+    """Prints the table of the lines, and returns the bounds that they missed."""
+    from crowd_lines import COLUMNS, DOORS, missed_bounds, play
+    plays = [(tree, client, door, options.lengths) for client in options.clients
+             for door in DOORS.get(client, ()) for tree in trees]
+    missed = []
+    print_row(("client", "door", "waiters", "tree"), COLUMNS, COLUMNS)
+    for (tree, client, door, _), lines in zip(
+            plays, pool.map(functools.partial(play_in, play), *zip(*plays))):
+        whose = "other" if tree else "this"
+        if isinstance(lines, str):
+            print_row((client, door, "", whose, lines))
+            texts = ["it did not end"]
+        else:
+            for length, figures in lines.items():
+                print_row((client, door, str(length), whose), COLUMNS, map(figures.get, COLUMNS))
+            texts = missed_bounds(lines)
+        missed += [f"{client} {door}: {text}" for text in texts if not tree]
+    return missed
+
+
+def run_outages(options: argparse.Namespace, trees: list[str], pool: Executor) -> list[str]:
+    """The same for the other shapes."""
+    from crowd_cell import Cell, missed_counts, missed_times, play
+    from crowd_sites import CLIENTS, prepare_peers
+    if set(options.clients) - set(CLIENTS):
+        prepare_peers(options.etcd, options.redis)
+    shapes = [shape for shape in options.shapes if shape != "lines"]
+    cells = filter(makes_sense, (
+        Cell(*names, options.callers, options.round_trip)
+        for names in itertools.product(options.clients, shapes, options.faults)))
+    plays = [(tree, cell) for cell in cells for tree in trees]
+    judges_times, results, missed = not options.busy and options.jobs == 1, {}, []
+    print_row(("client", "shape", "fault", "tree"), COLUMNS, COLUMNS)
+    for (tree, cell), figures in zip(
+            plays, pool.map(functools.partial(play_in, play), *zip(*plays))):
+        names = cell.client, cell.shape, cell.fault, "other" if tree else "this"
+        if isinstance(figures, str):
+            print_row((*names, figures))
+            missed += [] if tree else [(cell, "it did not end")]
+            continue
+        print_row(names, COLUMNS, [figures.get(column, "") for column in COLUMNS])
+        if not tree and cell.client in CLIENTS:
+            results[cell] = figures
+            calm = judges_times and results.get(dataclasses.replace(cell, fault="calm"))
+            texts = missed_counts(cell, figures) + (missed_times(figures, calm) if calm else [])
+            missed += [(cell, text) for text in texts]
+    return [f"{cell.client} {cell.shape} {cell.fault}: {text}" for cell, text in missed]
 
 
 def main():
@@ -98,32 +152,14 @@ def main():
     os.environ["TENURE_BUILD"] = os.path.abspath(subprocess.check_output(
         [os.path.join(HERE, "..", "ensure-built")], text=True).strip())
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    from crowd_cell import Cell, missed_counts, missed_times
-    from crowd_sites import CLIENTS, prepare_peers
-    if set(options.clients) - set(CLIENTS):
-        prepare_peers(options.etcd, options.redis)
-    cells = filter(makes_sense, (
-        Cell(*names, options.callers, options.round_trip)
-        for names in itertools.product(options.clients, options.shapes, options.faults)))
-    trees = ["", *([options.against] if options.against else [])]
-    plays = [(tree, cell) for cell in cells for tree in trees]
-    judges_times, results, missed = not options.busy and options.jobs == 1, {}, []
-    print_row(("client", "shape", "fault", "tree"), COLUMNS)
+    trees, missed = ["", *([options.against] if options.against else [])], []
     with computing(options.busy), ProcessPoolExecutor(options.jobs) as pool:
-        for (tree, cell), figures in zip(plays, pool.map(play_in, *zip(*plays))):
-            names = cell.client, cell.shape, cell.fault, "other" if tree else "this"
-            if isinstance(figures, str):
-                print_row((*names, figures), ())
-                missed += [] if tree else [(cell, "it did not end")]
-                continue
-            print_row(names, [figures.get(column, "") for column in COLUMNS])
-            if not tree and cell.client in CLIENTS:
-                results[cell] = figures
-                calm = judges_times and results.get(dataclasses.replace(cell, fault="calm"))
-                texts = missed_counts(cell, figures) + (missed_times(figures, calm) if calm else [])
-                missed += [(cell, text) for text in texts]
-    for cell, text in missed:
-        print(f"MISSED {cell.client} {cell.shape} {cell.fault}: {text}")
+        if "lines" in options.shapes:
+            missed += run_lines(options, trees, pool)
+        if set(options.shapes) - {"lines"}:
+            missed += run_outages(options, trees, pool)
+    for text in missed:
+        print(f"MISSED {text}")
     return int(bool(missed))
 
 

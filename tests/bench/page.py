@@ -9,6 +9,7 @@ import plots
 import rows
 from figures import spread, table
 from outlast import AFTER_KILL_S, BEFORE_KILL_S, LADDERS
+from queues import GO, LONG_QUEUE, PYTHON
 from rates import DEPTH
 from trial import ETCD, REDIS, REPLICATED, TENURE
 
@@ -54,6 +55,7 @@ class Page:
     def __init__(self, published):
         self.rows, self.facts = published["rows"], published["machine"]
         self.outlast = published.get("outlast")
+        self.long_queue = published.get("long_queue")
 
     def entries(self, lines):
         """(line, entry) of those that were measured."""
@@ -119,6 +121,17 @@ class Page:
              " ".join(map(str, ladder.steps_ms))] for name, ladder in LADDERS.items()
         )) + f"\n\nMeasured with {self.outlast['measured']}, in {rounds} rounds."
 
+    def handovers(self) -> str:
+        if not (part := self.long_queue):
+            return "No figures are published yet."
+        played, disturbed = part["rounds"]
+        return table(["Handovers of one lock per s", NAMES[TENURE], NAMES[ETCD], "Ratio"], (
+            [f"{client}, {LONG_QUEUE} {callers}", part[client]["cells"][TENURE],
+             part[client]["cells"][ETCD], factor(part[client]["leads"][ETCD])]
+            for client, callers in ((GO, "goroutines"), (PYTHON, "threads"))
+        )) + (f"\n\nMeasured with {part['measured']}, in {played} rounds, of which {disturbed} "
+              "were [disturbed](#method).")
+
     def rounds(self):
         entries = self.rows.values()
         # Several lines may show one raw row.
@@ -167,7 +180,7 @@ def write(published, folder):
             one_voter=page.one_voter(), libraries=page.libraries(),
             further=page.compared([rows.SET, *rows.FURTHER]),
             alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
-            outlasted=page.outlasted(),
+            outlasted=page.outlasted(), handovers=page.handovers(),
             trouble=BEFORE_KILL_S + AFTER_KILL_S,
             depth=DEPTH, others=round(disturbance.OTHERS_MAX * 100),
             sync_factor=disturbance.SYNC_FACTOR_MAX, rounds_min=disturbance.ROUNDS_MIN)

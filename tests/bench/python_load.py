@@ -9,6 +9,7 @@ process's processor time for an operation. WAY is
     asyncio   tasks play the same
     take      threads only take
     lock      threads enter and leave `with client.lock()`
+    queue     threads do the same, but all with one key
 """
 import asyncio
 import concurrent.futures
@@ -96,6 +97,10 @@ class Caller:
             answers = [ask("take", key) for key in self.keys]
             took_s = (time.monotonic() - began_s) / len(answers)
             self.samples += [(took_s, self.is_ok(answer)) for answer in answers]
+
+    def play_queue(self, end_s):
+        self.keys = ["queue"] * KEYS_EACH
+        self.play_lock(end_s)
 
     def play_lock(self, end_s):
         self.samples = []

@@ -6,12 +6,15 @@ import select
 import subprocess
 import time
 
-from bed import measure, run_json
+import golang
+from bed import ROOT, measure, python_command, run_json
 from harness import check, wait_until
 from peers import Etcd
-from trial import ETCD, TENURE
+from trial import ETCD, TENURE, Trial
 
 PLAIN = "plain claim"
+LONG_QUEUE = 200  # waiters, as in go_load
+GO, PYTHON = "Go", "Python"
 ELECTION_TTL_MS = 2000
 SILENT_S = 20
 
@@ -40,6 +43,26 @@ def case_handovers(trial):
     trial.keeps_rate("handover/64")
     ratio = trial.ratio("handover/64", TENURE, ETCD, "per_s")
     trial.at_least("handovers over etcd's", ratio, 3.2, goal=5)
+
+
+def case_long_queue(trial: Trial) -> None:
+    """One lock among 200 waiters in one Go or Python program, beside etcd's concurrency.Mutex."""
+    cluster, etcd, seconds = trial.cluster(), trial.start(Etcd), trial.seconds(2)
+    go_load, package = golang.program(trial.programs), os.path.join(ROOT, "client", "python")
+    etcd.leader()
+    if not trial.is_short:
+        trial.warm(cluster, etcd)
+    cluster.clean()
+    trial.interleave({"long queue": {
+        GO: lambda: measure([go_load, "queue", "tenure", str(seconds), cluster.leader_socket()],
+                            cluster.pids()),
+        ETCD: lambda: measure([go_load, "queue", "etcd", str(seconds), etcd.urls[etcd.leader()]],
+                              etcd.pids()),
+        PYTHON: lambda: measure(python_command(trial.folder, package, cluster.leader_socket(),
+                                               "queue", LONG_QUEUE, seconds), cluster.pids())}})
+    for client in (GO, PYTHON):
+        trial.at_least(f"{client}'s handovers over etcd's",
+                       trial.ratio("long queue", client, ETCD, "per_s"), 2)
 
 
 def case_waiters(trial):

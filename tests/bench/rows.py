@@ -1,8 +1,8 @@
 """The rows of the page, and published.json, which has them and the machine that measured them.
 
 An entry has the row's `cells` by system, how many times Tenure `leads` each peer, and its `rounds`:
-[raw row, played, disturbed]. All rows come from the same programs. The part `outlast` is measured
-apart from them, and names its own.
+[raw row, played, disturbed]. All rows come from the same programs. The parts `outlast` and
+`long_queue` are measured apart from them, and name their own.
 """
 import collections
 import itertools
@@ -15,6 +15,7 @@ from failover import FAULTS
 from figures import Figures, number, spread
 from outlast import LADDERS
 from paused_disk import PAUSE_S
+from queues import GO, PYTHON
 from sidecars import SIDECARS, START_S
 from trial import ETCD, ONE_VOTER, PORT, REDIS, REPLICATED, TENURE, WAITAOF
 
@@ -203,14 +204,31 @@ def collect(results):
 
 
 def collect_outlast(result):
-    """The part `outlast` of published.json: each ladder's figures by system, round by round."""
-    if not result or result["failures"] or result["skipped"]:
-        raise SystemExit("bench: first play the case outlast to its end")
+    """Each ladder's figures by system, round by round."""
     figures = Figures({"outlast": result})
+    return {name: {system: figures.values(f"outlast/{name}", system, "length_ms")
+                   for system in (TENURE, ETCD)} for name in LADDERS}
+
+
+def collect_long_queue(result: dict) -> dict:
+    """Each client's cells and its lead over etcd, and the rounds: played, disturbed."""
+    figures, part = Figures({"long_queue": result}), {"rounds": result["rounds"]["long queue"]}
+    for client in (GO, PYTHON):
+        cells, leads = measured(figures, Line(client, "long queue", "per_s", "Queues",
+                                              {TENURE: client, ETCD: ETCD}))
+        part[client] = {"cells": cells, "leads": leads}
+    return part
+
+
+APART_CASES = {"outlast": collect_outlast, "long_queue": collect_long_queue}
+
+
+def collect_apart(name: str, result: dict | None) -> dict:
+    """The part of published.json that has the name of that case."""
+    if not result or result["failures"] or result["skipped"]:
+        raise SystemExit(f"bench: first play the case {name} to its end")
     return {"measured": "Tenure {tenure} ({commit}) and etcd {etcd} on {date}".format(
-                **result["machine"]),
-            **{name: {system: figures.values(f"outlast/{name}", system, "length_ms")
-                      for system in (TENURE, ETCD)} for name in LADDERS}}
+        **result["machine"]), **APART_CASES[name](result)}
 
 
 def save(published):

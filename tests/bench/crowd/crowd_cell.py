@@ -15,6 +15,7 @@ KEPT = [f"kept-{number}" for number in range(50)]
 # keep the lock through the longest outage.
 FRESH_MS = KEPT_TTL_MS - 4000
 GROUP = 10  # waiters that line up together
+AT_NODE = 16  # waiters of one process that get tickets, at least; the rest may wait inside it
 LOOK_S = 0.02
 PATIENCE_S = 60
 
@@ -36,6 +37,7 @@ class Crowd:
         self.process, self.turns = process, itertools.count()
         self.kept, self.lost, self.errors = set(), set(), 0
         self.busy = set()  # the callers with a call under way
+        self.starting = set()  # those of them that may not have reached the client yet
         self.served_s = {}  # when each caller was first granted a key, in that order
         self.is_looping = False  # whether a caller that has not been served calls again
 
@@ -45,6 +47,7 @@ class Crowd:
     def call(self, callers, key=None):
         """`key` is a format for the caller's number. Without it, each call has a new key."""
         self.busy.update(callers)
+        self.starting.update(callers)
         ids = {caller: f"{caller}-{next(self.turns)}" for caller in callers}
         self.order(f"call {id} {key.format(caller) if key else id}" for caller, id in ids.items())
 
@@ -58,6 +61,8 @@ class Crowd:
             caller = int(name.split("-")[0])
             if word == "error":
                 self.errors += 1
+            elif word == "asks":
+                self.starting.discard(caller)
             elif word == "in" and not self.is_looping:
                 self.served_s.setdefault(caller, time.monotonic())
             elif word == "out":
@@ -142,7 +147,8 @@ class Play:
             return
         for first in self.callers[::GROUP]:
             crowd.call(self.callers[first:first + GROUP], "gate")
-            crowd.require(lambda: site.count_waiters("gate") >= len(crowd.busy), "a group waits")
+            crowd.require(lambda: not crowd.starting and site.count_waiters("gate") >= min(
+                len(crowd.busy), AT_NODE), "a group waits")
 
     def count_idle_writes(self):
         """Each second, while the callers only wait."""

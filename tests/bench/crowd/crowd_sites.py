@@ -20,6 +20,21 @@ KEPT_TTL_MS = 30_000  # as in the drivers
 GATE = {"owner": "gate", "ttl_ms": 600_000}
 
 
+def start_driver(site, client: str, address: str, http_urls: list[str]) -> clients.Process:
+    """Node.js calls the HTTP ports, and the other clients call `address`."""
+    if client == "c":
+        command = [f"{os.environ['TENURE_BUILD']}/crowd_driver", address]
+    elif client == "go":
+        command = [clients.go_program(f"{HERE}/go_driver", ".", "crowd"), address]
+    elif client == "node":
+        command = ["node", f"{HERE}/driver.mjs", f"{site.source}/client/node/tenure.mjs",
+                   site.token_file, *http_urls]
+    else:
+        command = [sys.executable, f"{HERE}/python_crowd.py", client, address]
+    return clients.Process(site, client, command, {**clients.python_environment(site),
+                                                   "LD_LIBRARY_PATH": site.build})
+
+
 class TenureSite(Bed):
     """Three nodes. Only here can the keys be read and held from outside."""
 
@@ -30,18 +45,8 @@ class TenureSite(Bed):
         self.start(3, 0, has_volumes=False)
         self.victim = None
         url = f"tenure://{','.join(node.host for node in self.nodes)}?token_file={self.token_file}"
-        if client == "c":
-            command = [f"{os.environ['TENURE_BUILD']}/crowd_driver", url]
-        elif client == "go":
-            command = [clients.go_program(f"{HERE}/go_driver", ".", "crowd"), url]
-        elif client == "node":
-            urls = [f"https://{node.host}:{HTTP_PORT}" for node in self.nodes]
-            command = ["node", f"{HERE}/driver.mjs", f"{self.source}/client/node/tenure.mjs",
-                       self.token_file, *urls]
-        else:
-            command = [sys.executable, f"{HERE}/python_crowd.py", client, url]
-        return clients.Process(self, client, command, {**clients.python_environment(self),
-                                                       "LD_LIBRARY_PATH": self.build})
+        return start_driver(self, client, url,
+                            [f"https://{node.host}:{HTTP_PORT}" for node in self.nodes])
 
     def pid(self, host):
         return self.nodes[host].process.pid

@@ -56,6 +56,7 @@ static void *call(void *ctx)
     ask.call.wait_ms = TENURE_WAIT_FOREVER;
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
+    (void)printf("asks %s\n", caller->id);
     while (tenure_acquire(caller->client, &ask, &reply, &failure) != TENURE_ERROR_NONE) {
         (void)printf("error %s %s\n", caller->id, failure.message);
         (void)poll(NULL, 0, PAUSE_MS);

@@ -20,6 +20,7 @@ async function call(id, key) {
     isServed = true;
     console.log("in", id);
   };
+  console.log("asks", id);
   while (!isServed) {
     try {
       await tenure.hold(key, work, { ttlMs: CALLER_TTL_MS });

@@ -31,6 +31,7 @@ class Threads:
         return self.client.lock(key, fair=True, ttl_ms=CALLER_TTL_MS)
 
     def call(self, name, key):
+        say("asks", name)
         is_served = False
         while not is_served:
             try:
@@ -96,6 +97,7 @@ class Tasks:
         say("kept", key)
 
     async def call(self, name, key):
+        say("asks", name)
         is_served = False
         while not is_served:
             try:

@@ -2,6 +2,7 @@
 import pytest
 
 from crowd_cell import Cell, busiest_second, count_overtakers, missed_counts, play
+from crowd_lines import missed_bounds
 from crowd_sites import CLIENTS
 from harness import check
 
@@ -31,3 +32,14 @@ def test_the_busiest_second_may_begin_at_any_sample():
 def test_only_a_later_group_overtakes():
     assert count_overtakers([3, 0, 12, 10]) == 0
     assert count_overtakers([0, 12, 25, 3, 10]) == 2
+
+
+@pytest.mark.pure
+@pytest.mark.quick
+def test_a_longer_line_may_cost_a_fifth_more_for_each_hold_but_write_no_more():
+    short = {"unserved": 0, "errors": 0, "writes_per_hold": 4, "client_us": 100, "idle_writes": 16}
+    long = {**short, "writes_per_hold": 5, "client_us": 120, "idle_writes": 32}
+    assert missed_bounds({200: short, 2000: long}) == []
+    for name in long:
+        (text,) = missed_bounds({200: short, 2000: {**long, name: long[name] + 1}})
+        assert text.startswith(f"with 2000 waiters, {name} is")

@@ -1,9 +1,10 @@
-// Measures 64 goroutines on one client, each with a key of its own:
+// Measures goroutines on one client:
 //
-//	go_load take|lock tenure|redis|redis-wait|etcd SECONDS ADDRESS
+//	go_load take|lock|queue tenure|redis|redis-wait|etcd SECONDS ADDRESS
 //
 // A take writes the key whoever has it, unless it has a teardown marker. A lock is an acquisition
-// and its release. With redis-wait, each command has WAIT 1 0 behind it in one pipeline. After a
+// and its release. For both, 64 goroutines each have a key of their own. In a queue, 200 goroutines
+// lock one key. With redis-wait, each command has WAIT 1 0 behind it in one pipeline. After a
 // warm-up the program prints an empty line, and at the end one line of JSON.
 package main
 
@@ -29,6 +30,7 @@ import (
 
 const (
 	goroutines = 64
+	waiters    = 200
 	ttl        = 30 * time.Second
 	warmUp     = 200 * time.Millisecond
 )
@@ -105,26 +107,53 @@ func connect(workload, system, address string) func(key string) error {
 			return err
 		}
 	}
-	// One session serves all locks, so that etcd grants no lease for each.
 	client := must(etcd.New(etcd.Config{Endpoints: []string{address}}))
-	session := must(concurrency.NewSession(client, concurrency.WithTTL(int(ttl.Seconds()))))
+	newSession := func() *concurrency.Session {
+		return must(concurrency.NewSession(client, concurrency.WithTTL(int(ttl.Seconds()))))
+	}
+	if workload == "lock" { // One session serves all locks, so that etcd grants no lease for each.
+		session := newSession()
+		return func(key string) error { return lockEtcd(session, key) }
+	}
+	// Mutexes of one session do not exclude each other, so each waiter borrows a session.
+	sessions := make(chan *concurrency.Session, waiters)
+	for range waiters {
+		sessions <- newSession()
+	}
 	return func(key string) error {
-		mutex := concurrency.NewMutex(session, key)
-		if err := mutex.Lock(ctx); err != nil {
-			return err
-		}
-		return mutex.Unlock(ctx)
+		session := <-sessions
+		defer func() { sessions <- session }()
+		return lockEtcd(session, key)
 	}
 }
 
+func lockEtcd(session *concurrency.Session, key string) error {
+	mutex := concurrency.NewMutex(session, key)
+	if err := mutex.Lock(ctx); err != nil {
+		return err
+	}
+	return mutex.Unlock(ctx)
+}
+
+// keysOf returns the key of each goroutine.
+func keysOf(workload string) []string {
+	if workload == "queue" {
+		return slices.Repeat([]string{fmt.Sprintf("go-%d", os.Getpid())}, waiters)
+	}
+	keys := make([]string, goroutines)
+	for number := range keys {
+		keys[number] = fmt.Sprintf("go-%d-%d", os.Getpid(), number)
+	}
+	return keys
+}
+
 // play returns the times of the operations that succeeded, and how many failed.
-func play(operation func(key string) error, length time.Duration) (times []time.Duration, errors int) {
+func play(operation func(key string) error, keys []string, length time.Duration) (times []time.Duration, errors int) {
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	end := time.Now().Add(length)
-	for number := range goroutines {
+	for _, key := range keys {
 		group.Go(func() {
-			key := fmt.Sprintf("go-%d-%d", os.Getpid(), number)
 			var own []time.Duration
 			failed := 0
 			for began := time.Now(); began.Before(end); {
@@ -153,12 +182,12 @@ func processorTime() time.Duration {
 }
 
 func main() {
-	operation := connect(os.Args[1], os.Args[2], os.Args[4])
+	operation, keys := connect(os.Args[1], os.Args[2], os.Args[4]), keysOf(os.Args[1])
 	length := time.Duration(must(strconv.ParseFloat(os.Args[3], 64)) * float64(time.Second))
-	play(operation, warmUp)
+	play(operation, keys, warmUp)
 	fmt.Println()
 	began, used := time.Now(), processorTime()
-	times, errors := play(operation, length)
+	times, errors := play(operation, keys, length)
 	took, used := time.Since(began), processorTime()-used
 	if len(times) == 0 {
 		log.Fatal("no operation succeeded")

@@ -28,6 +28,7 @@ func keep(client *tenure.Client, key string) {
 }
 
 func call(client *tenure.Client, id, key string) {
+	fmt.Println("asks", id)
 	for {
 		lock, err := client.Lock(context.Background(), key, tenure.Options{TTL: callerTTL})
 		if err == nil {
