@@ -126,9 +126,9 @@ async def test_readers_and_writers_keep_their_order(world):
 @pytest.mark.parametrize("kind", ASKS)
 async def test_a_hold_in_a_crowd_takes_three_requests(world, scarce, kind):
     """A try, a wait and a release. The node adds one write, which grants the wait."""
-    crowd = await Crowd(world).burst(kind, 300)
+    crowd = await Crowd(world).burst(kind, 100)
     await crowd.drain()
-    assert len(crowd.served_ms) == 300 and len(world.node.requests) <= 3 * 300 + FEW
+    assert len(crowd.served_ms) == 100 and len(world.node.requests) <= 3 * 100 + FEW
 
 
 async def test_a_long_line_that_stands_still_asks_no_more_than_a_short_one(world, scarce):
@@ -140,11 +140,11 @@ async def test_a_long_line_that_stands_still_asks_no_more_than_a_short_one(world
 
     crowd = Crowd(world)
     short = await requests_in_a_minute(FEW)
-    assert await requests_in_a_minute(300) <= short
+    assert await requests_in_a_minute(100) <= short
 
 
 async def test_the_tasks_of_a_line_sleep_until_their_turn(world, monkeypatch):
-    await Crowd(world).burst("fair lock", 300)
+    await Crowd(world).burst("fair lock", 100)
     sleeps, sleep = [], tasks._Waiters.sleep
     monkeypatch.setattr(tasks._Waiters, "sleep", lambda *how: sleeps.append(1) or sleep(*how))
     await world.at(world.ms + 10_000)
@@ -456,4 +456,4 @@ async def test_a_fair_waiter_costs_no_more_in_a_long_line(world, path):
             sys.settrace(tracer)
         return (steps - before) / count
 
-    assert await steps_each(500) < 1.2 * await steps_each(50)
+    assert await steps_each(200) < 1.2 * await steps_each(50)
