@@ -6,12 +6,14 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from harness import Cluster
 from keeper_bed import LONG_MS, wait_for
+from proxy import Proxy
 from tenure import Client, aio
 from tenure._internal.lease.releasing import Release
 from tenure._internal.rpc import threads, waiting
@@ -22,8 +24,9 @@ WAITERS = """
 import asyncio, sys, tenure.aio
 
 async def main():
-    client = tenure.aio.Client(sys.argv[1], deadline_ms=60_000)
-    crowd = asyncio.gather(*(client.lock("box", ttl_ms=600_000).acquire() for _ in range(150)))
+    url, count, ttl_ms = sys.argv[1:]
+    lock = tenure.aio.Client(url, deadline_ms=60_000).lock("box", ttl_ms=int(ttl_ms))
+    crowd = asyncio.gather(*(lock.acquire() for _ in range(int(count))))
     await asyncio.sleep(1)
     print(flush=True)
     await crowd
@@ -91,7 +94,7 @@ def test_few_threads_of_a_crowd_wait_at_the_network_port_through_a_restart(monke
 def test_a_process_that_ends_with_a_crowd_of_remote_waiters_leaves_no_ticket(environment, ending):
     with Cluster(1, with_api=True) as cluster, Client(cluster.nodes[0].socket_path) as client:
         client.claim("box", ttl_ms=LONG_MS)
-        command = [sys.executable, "-c", WAITERS, cluster.url(token_file=cluster.token_file())]
+        command = [sys.executable, "-c", WAITERS, cluster.url(), "150", str(LONG_MS)]
         with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as process:
             try:
                 process.stdout.readline()
@@ -101,6 +104,29 @@ def test_a_process_that_ends_with_a_crowd_of_remote_waiters_leaves_no_ticket(env
                 process.send_signal(ending)
         wait_for(lambda: client.describe("box").waiting == 0, "no ticket is left")
         assert withdrawals(cluster) - withdrawn == tickets == FRONT  # None had to expire.
+
+
+@pytest.mark.slow
+def test_a_node_grants_no_key_to_the_waiters_of_a_dead_host(environment):
+    """The proxy passes nothing on from then on, and closes no connection."""
+    def is_free():
+        lease = client.owner("box")
+        owners.add(lease and lease.owner)
+        return lease is None and client.describe("box").waiting == 0
+
+    with Cluster(1, with_api=True) as cluster, Client(cluster.nodes[0].socket_path) as client:
+        port = cluster.nodes[0].api_address.rpartition(":")[2]
+        with closing(Proxy(int(port), lambda _: "host")) as proxy:
+            url = cluster.url().replace(f":{port}?", f":{proxy.port}?")
+            owners, command = set(), [sys.executable, "-c", WAITERS, url, "10", "4000"]
+            with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL) as process:
+                try:
+                    wait_for(lambda: client.describe("box").waiting == 9, "nine wait")
+                    proxy.cut_from(["host"])
+                finally:
+                    process.kill()
+            wait_for(is_free, "the key is free")
+    assert len(owners - {None}) == 1
 
 
 def withdrawals(cluster):
