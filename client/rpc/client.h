@@ -16,6 +16,7 @@
 #define CLIENT_ANSWER_GRACE_NS (50 * NS_PER_MS)
 
 struct generated_owner;
+struct lines;
 struct pooled_conn;
 struct remote;
 struct remote_need;
@@ -37,6 +38,7 @@ struct tenure_client {
     char *owner; /* the configured owner name; NULL if each process generates its own */
     uint64_t deadline_ms;
     _Atomic(struct generated_owner *) made;
+    _Atomic(struct lines *) lines; /* NULL until an acquire waits */
     _Atomic uint32_t last_id;
     _Atomic(struct pooled_conn *) idle[CLIENT_IDLE_MAX];
     /* An idle connection that keeps its large buffers, for reuse by the next call with many keys;

@@ -3,16 +3,22 @@
  * A request may wait at its node for a minute at most, so a longer tenure_acquire() is a series of
  * requests. All but the last ask with `stay`, and their ticket then outlives them long enough for
  * the next one to continue it, also after a restart of the node. The last one is short, and leaves
- * it to the node to withdraw the ticket unless another call of this owner needs it. */
+ * it to the node to withdraw the ticket unless another call of this owner needs it.
+ *
+ * A call that finds many others of its client waiting for the key first stands in line (lines.h).
+ */
+#include <pthread.h>
 #include <string.h>
 
 #include "client/rpc/base/reply.h"
 #include "client/rpc/client.h"
+#include "client/rpc/lines.h"
 #include "client/tenure_admin.h"
 
 #define WAIT_MS_MAX 50000u /* of one request, which leaves its node time to answer */
 #define LAST_MS     100u   /* the wait of the last request */
 #define PAUSE_MS    100u   /* after a failed request, before the next */
+#define FULL_MS     1000u  /* after a request that found no room for its ticket */
 /* The timeout for giving up a place in the queue. If it passes, the ticket's TTL does that. */
 #define WITHDRAW_MS    1000u
 #define RESUME_LEN_MAX 64u
@@ -52,7 +58,12 @@ static enum tenure_error build_request(struct tenure_client *client, enum proto_
                                        struct single_request *out_single,
                                        struct tenure_failure *out_failure);
 static struct call_timing timing_of(const struct tenure_call *call);
+static void wait_for_turn(struct queued_call *queued, struct tenure_reply **out_reply);
+static bool stand_in_line(struct queued_call *queued, const struct line_place *place,
+                          struct tenure_reply **out_reply);
 static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_reply);
+static uint64_t longest_wait_ms(const struct queued_call *queued);
+static bool is_queue_full(const struct tenure_failure *failure);
 static bool may_pass(const struct tenure_failure *failure);
 static bool pause_for(const struct queued_call *queued, uint64_t pause_ms);
 static void withdraw_ticket(const struct queued_call *queued);
@@ -79,8 +90,7 @@ enum tenure_error tenure_acquire(struct tenure_client *client, const struct tenu
     queued.end_ns = fits ? now_ns + ms_to_ns(ask->call.wait_ms) : UINT64_MAX;
     queued.since_ns = now_ns;
     queued.request = single.request;
-    while (ask_in_queue(&queued, out_reply)) {
-    }
+    wait_for_turn(&queued, out_reply);
     if (queued.may_have_ticket) {
         withdraw_ticket(&queued);
     }
@@ -233,6 +243,52 @@ static struct call_timing timing_of(const struct tenure_call *call)
     return (struct call_timing){.deadline_ms = call->deadline_ms, .cancel_fd = call->cancel_fd};
 }
 
+/* Leaves the result in queued->failure, and in *out_reply if that has no error. */
+static void wait_for_turn(struct queued_call *queued, struct tenure_reply **out_reply)
+{
+    struct line_place place;
+    bool is_at_front = line_join(queued->client, &queued->request.op, &place);
+    pthread_cleanup_push(line_leave, &place);
+    if (is_at_front || stand_in_line(queued, &place, out_reply)) {
+        while (ask_in_queue(queued, out_reply)) {
+        }
+    }
+    pthread_cleanup_pop(1);
+}
+
+/* Tries once, since the owner may hold the key already, and must not wait behind those that wait
+ * for it. If others are in the way, waits in line. Returns as ask_in_queue() does. */
+static bool stand_in_line(struct queued_call *queued, const struct line_place *place,
+                          struct tenure_reply **out_reply)
+{
+    const struct tenure_call *call = &queued->ask->call;
+    struct proto_request request = queued->request;
+    request.wait_ms = 0;
+    struct tenure_reply *reply = NULL;
+    enum tenure_error error =
+        client_call(queued->client, &request, timing_of(call), &reply, &queued->failure);
+    if (error == TENURE_ERROR_UNKNOWN) {
+        queued->unknown = queued->failure;
+        return true; /* it may hold the key now */
+    }
+    bool waits = error != TENURE_ERROR_NONE && may_pass(&queued->failure);
+    if (error == TENURE_ERROR_NONE) {
+        struct tenure_blocked blocked;
+        waits =
+            reply->outcomes[0].kind == TENURE_OUTCOME_HELD ||
+            (tenure_reply_blocked(reply, &blocked) && strcmp(blocked.key, call->items[0].key) == 0);
+        if (reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED) {
+            *out_reply = reply;
+            return false;
+        }
+        tenure_reply_free(reply);
+    }
+    if (waits) {
+        line_wait(place, queued->client->io, call->cancel_fd, queued->end_ns);
+    }
+    return true;
+}
+
 /* Sends the next request of a wait. Returns true if another must follow. Otherwise the result is in
  * queued->failure, and in *out_reply if that has no error. */
 static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_reply)
@@ -243,7 +299,7 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
     uint64_t left_ms = left_ns / NS_PER_MS + 1;
     struct proto_request request = queued->request;
     request.stay = left_ms > 2 * LAST_MS;
-    request.wait_ms = request.stay ? min_u64(left_ms - LAST_MS, WAIT_MS_MAX) : left_ms;
+    request.wait_ms = request.stay ? min_u64(left_ms - LAST_MS, longest_wait_ms(queued)) : left_ms;
     const struct call_timing timing = {
         .deadline_ms = min_u64(request.wait_ms + queued->deadline_ms, DEADLINE_MS_MAX),
         .cancel_fd = queued->ask->call.cancel_fd,
@@ -260,7 +316,9 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
          * that stops. */
         bool stays = request.stay || queued->client->remote != NULL;
         queued->may_have_ticket |= error == TENURE_ERROR_UNKNOWN || (stays && passes);
-        bool goes_on = passes && pause_for(queued, PAUSE_MS) && io->now(io->ctx) < queued->end_ns;
+        bool is_full = is_queue_full(&queued->failure);
+        bool goes_on = (passes || is_full) && pause_for(queued, is_full ? FULL_MS : PAUSE_MS) &&
+                       io->now(io->ctx) < queued->end_ns;
         if (goes_on && queued->ask->on_retry != NULL) {
             queued->ask->on_retry(queued->ask->ctx, &queued->failure);
         }
@@ -276,6 +334,22 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
     }
     *out_reply = reply;
     return false;
+}
+
+/* A node does not see a remote host die. It would renew the ticket and win the key for a dead
+ * waiter until the wait ends, but it renews no ticket during a wait of half the ticket's TTL. */
+static uint64_t longest_wait_ms(const struct queued_call *queued)
+{
+    bool is_remote = queued->client->remote != NULL;
+    return is_remote ? ticket_ttl_ms(queued->ask->call.ttl_ms) / 2 : WAIT_MS_MAX;
+}
+
+/* Returns true if the node had no room for another ticket. There will be once the queue moves. */
+static bool is_queue_full(const struct tenure_failure *failure)
+{
+    return strcmp(failure->status, status_name(STATUS_LIMIT)) == 0 &&
+           (strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS_PER_KEY)) != NULL ||
+            strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS)) != NULL);
 }
 
 /* Returns true for a failure that a waiter should sit out, such as a restart of its node. */

@@ -1,10 +1,15 @@
 """Every kind of waiter on the command line gets its turn, and nested holds do not deadlock."""
+import collections
 import contextlib
+import signal
+import subprocess
+import types
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness import Cluster, check, wait_until
-from held_commands import Queues
+from held_commands import WAITS, Queues, leave, run
 
 
 @contextlib.contextmanager
@@ -38,3 +43,177 @@ def case_claims_and_tickets_in_order():
             queues.cli("release", "k", "--owner", holder)
             wait_until(lambda: holder_of(queues, "k"), "the key is granted")
             check(holder_of(queues, "k") == successor, f"{successor} was overtaken")
+
+
+def count_turns(queues, kinds, total):
+    """Lets a contender of each kind take the key in a loop. Returns the turns of each."""
+    tenure, turns = queues.cluster.program("tenure"), [0] * len(kinds)
+    work = ("--", "sleep", "0.03")
+
+    def take_turn(kind, name):
+        if kind == "claim":
+            code = queues.cli("claim", "k", "--owner", name, "--wait", "20s")[0]
+            subprocess.run(work[1:], check=True)
+            return code or queues.cli("release", "k", "--owner", name)[0]
+        arguments = {"hold": ("k",), "named": ("k", "--owner", name),
+                     "nested": (name, "--", tenure, "hold", "k")}[kind]
+        return run(queues.cluster, queues.node, *arguments, *work)[0]
+
+    def contend(number):
+        while sum(turns) < total:
+            code = take_turn(kinds[number], f"contender-{number}")
+            check(code == 0, f"{kinds[number]} exited with {code}")
+            turns[number] += 1
+
+    with ThreadPoolExecutor(len(kinds)) as threads:
+        list(threads.map(contend, range(len(kinds))))
+    return turns
+
+
+@pytest.mark.rounds(40, long=400)
+def case_command_shares(rounds):
+    """Four contenders each get at least half of their share."""
+    shares = {}
+    with one_node() as queues:
+        for kinds in (("hold", "claim", "named", "nested"), ("hold", "hold", "named", "nested"),
+                      ("claim", "claim", "hold", "named")):
+            turns = shares[kinds] = count_turns(queues, kinds, rounds)
+            check(min(turns) >= sum(turns) / 8, f"{kinds} got {turns}")
+    return shares
+
+
+def enter_outer(queues, outer, inner):
+    """Returns a hold whose command starts the `inner` hold when it has read a line."""
+    held = queues.start(*outer, "--", "sh", "-c", 'echo in; read -r _; exec "$@"', "sh",
+                        queues.cluster.program("tenure"), "hold", *inner, "--", "true")
+    check(held.line() == "in", f"{outer} did not run")
+    return held
+
+
+def start_inner(outer):
+    outer.process.stdin.write("\n")
+    outer.process.stdin.flush()
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_nested_holds_pass():
+    """An inner hold that has a ticket still passes a rival that waits for the outer one."""
+    with one_node() as queues:
+        for outer, permit in (("a",), "a=exclusive"), (("disk", "--limit", "1"), "disk=1"):
+            third, held = queues.enter("k"), enter_outer(queues, outer, ("k",))
+            rival = queues.queue("k", "--permit", permit)
+            start_inner(held)
+            wait_until(lambda: queues.describe("k")["waiting"] == 2, "the inner hold queues")
+            leave(third)
+            check(held.process.wait(20) == 0, f"the hold under {outer} failed")
+            check(rival.line().startswith("in "), "the rival did not run")
+            leave(rival)
+            queues.check_empty("k")
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_nested_readers_pass():
+    """A named writer gives up its ticket when readers come in, since they may read again."""
+    with one_node() as queues:
+        third = queues.enter("k")
+        reads_again = ("--", "sh", "-c", 'read -r _; exec "$@"', "sh",
+                       queues.cluster.program("tenure"), "hold", "k", "--shared", "--", "true")
+        reader = queues.queue("k", "--shared", command=reads_again)
+        writer = queues.queue("k", "--owner", "writer")
+        leave(third)
+        leave(reader)
+        check(writer.line().startswith("in "), "the writer did not run")
+        leave(writer)
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_try_after_killed_namesake():
+    with one_node() as queues:
+        same = ("--owner", "same", "--ttl", "2s")
+        holder, waiter = queues.enter("k"), queues.queue("k", *same)
+        waiter.process.kill()
+        wait_until(lambda: queues.describe("k")["waiting"] == 0, "the ticket is withdrawn")
+        leave(holder)
+        ended = run(queues.cluster, queues.node, "k", *same, "--wait", "0s", "--", "echo", "ran")
+        check(ended[:2] == (0, "ran\n"), f"a free key was skipped: {ended}")
+
+
+def case_paused_namesake():
+    """The node would grant a paused waiter the lease of a namesake, whose command would end."""
+    with one_node() as queues:
+        same = ("--owner", "same", "--ttl", "2s")
+        holder, paused = queues.enter("k"), queues.queue("k", *same)
+        paused.process.send_signal(signal.SIGSTOP)
+
+        def name_locks():
+            return queues.cluster.cli_json(queues.node, "list", "--namespace", "tenure.hold")[1]
+
+        wait_until(lambda: not name_locks()["leases"], "its name lock expires")
+        second = queues.start("k", *same, *WAITS)
+        wait_until(lambda: name_locks()["leases"], "the namesake has the name lock")
+        leave(holder)
+        token = int(second.line().split()[1])
+        check(queues.describe("k")["lease"]["token"] == token, "two were granted the key")
+        leave(second)
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_silent_remote_waiter():
+    """The node does not keep the ticket of a host that has gone silent, as in a power cut."""
+    with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
+        queues = Queues(cluster, types.SimpleNamespace(socket_path=cluster.url()), stack)
+        queues.cli("claim", "k", "--owner", "holder", "--ttl", "5m")
+        queues.queue("k", "--ttl", "2s").process.send_signal(signal.SIGSTOP)
+        wait_until(lambda: queues.describe("k")["waiting"] == 0, "the ticket expires", 15)
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_full_queue_waits():
+    with one_node() as queues:
+        said = queues.cli("cluster", "set", "tickets_per_key_max", "1")
+        check(said[0] == 0, said)
+        holder, first = queues.enter("k"), queues.queue("k")
+        second = queues.start("k", *WAITS)
+        check("HELD" in second.process.stderr.readline(), "no refusal")
+        third = queues.start("k", "--wait", "1m", verb="acquire")
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            check(False, f"acquire exited with {third.process.wait(1.5)}")
+        third.process.kill()
+        for held, successor in (holder, first), (first, second):
+            leave(held)
+            check(successor.line().startswith("in "), "a waiter gave up")
+        leave(second)
+
+
+@pytest.mark.quick
+@pytest.mark.rounds(200, long=2000)
+def case_crowd_of_threads(rounds):
+    """Only the first of a C client's waiting threads have tickets, and all get the key."""
+    with one_node() as queues:
+        queues.cli("claim", "k", "--owner", "holder", "--ttl", "5m")
+        began = queues.node.status()["applied_index"]
+        crowd = queues.stack.enter_context(subprocess.Popen(
+            [queues.cluster.program("crowd_driver"), queues.node.socket_path],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        queues.stack.callback(crowd.kill)
+        crowd.stdin.writelines(f"call thread-{number} k\n" for number in range(rounds))
+        crowd.stdin.flush()
+        wait_until(lambda: queues.describe("k")["waiting"] >= 16, "the first threads queue")
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            crowd.wait(0.5)
+        tickets = queues.describe("k")["waiting"]
+        check(tickets == 16, f"{tickets} threads have tickets")
+        queues.cli("release", "k", "--owner", "holder")
+        said = collections.Counter()
+        while said["out"] < rounds:
+            said[crowd.stdout.readline().split()[0]] += 1
+        check(said["in"] == rounds and not said["error"], f"the threads said {said}")
+        entries = queues.node.status()["applied_index"] - began
+        check(entries <= 5 * rounds, f"{entries} log entries for {rounds} holds")
+        queues.check_empty("k")
+        return entries
