@@ -183,6 +183,93 @@ await {
     assert.deepEqual(warnings, []);
   },
 
+  // As many waiters as WAITERS says stand behind a holder, until the test lets them pass.
+  async line() {
+    const tenure = connect({ ttlMs: Number(process.env.TTL_MS ?? 10000) }), tokens = [];
+    const count = Number(process.env.WAITERS), first = await tenure.acquire("hot");
+    let inside = 0;
+    const crowd = times(count, () => tenure.hold("hot", async ({ token }) => {
+      assert.equal(++inside, 1);
+      if (tokens.push(Number(token)) === 50) console.log("moving");
+      await new Promise(setImmediate);
+      inside--;
+    }));
+    await handOver();
+    await first.release();
+    await crowd;
+    assert.equal(new Set(tokens).size, count);
+    const { user, system } = process.cpuUsage();
+    console.log("processor_ms", Math.round((user + system) / 1000));
+  },
+
+  // Another process holds the key.
+  async only_waiters() {
+    const tenure = connect();
+    await times(Number(process.env.WAITERS), () => tenure.hold("hot", assert.fail));
+  },
+
+  async lone_waiter() {
+    const tenure = connect(), first = await tenure.acquire("hot");
+    let served = 0;
+    const crowd = times(200, () => tenure.hold("hot", () => served++));
+    await untilQueued("hot", 17);
+    const lone = connect().hold("hot", () => served);
+    await untilQueued("hot", 18);
+    await first.release();
+    assert.equal(await lone, 17);
+    await crowd;
+  },
+
+  // Writers, readers and holders of several weights share a line, and nobody passes its front.
+  async mixed_line() {
+    const tenure = connect(), served = [];
+    let used = 0;
+    await times(300, (i) => {
+      const weight = [1, 2, 1, 3, 6][i % 5], permit = { key: "pool", limit: 6, weight };
+      const work = async () => {
+        assert.ok((used += weight) <= 6, `${used} places are in use`);
+        served.push(i);
+        await sleep(1);
+        used -= weight;
+      };
+      if (weight === 6) return tenure.hold("pool", work);
+      if (weight === 1) return tenure.hold("pool", work, { limit: 6 });
+      return tenure.hold(`job/${i}`, work, { permits: [permit] });
+    });
+    const inLine = served.filter((i) => [0, 2, 4].includes(i % 5)), sorted = [...inLine];
+    sorted.sort((a, b) => a - b);
+    assert.ok(inLine.every((i, turn) => sorted.indexOf(i) < turn + 22), `served: ${inLine}`);
+  },
+
+  // Waiters give up at a node and in the line. The others move up, and no ticket is left.
+  async leaving_line() {
+    const tenure = connect(), first = await tenure.acquire("hot"), quit = new AbortController();
+    const aborted = times(100, () =>
+      assert.rejects(tenure.hold("hot", assert.fail, quit), { name: "AbortError" }));
+    const late = times(100, () => assert.rejects(tenure.hold("hot", assert.fail, { waitMs: 200 }),
+      { ...busy, holder: /scenarios/ }));
+    const patient = times(3, () => tenure.hold("hot", () => {}));
+    await late;
+    await untilQueued("hot", 17);
+    quit.abort();
+    await aborted;
+    await untilQueued("hot", 3);
+    await first.release();
+    await patient;
+    await tenure.hold("hot", () => {}, { waitMs: 0 });
+  },
+
+  // More callers than the front of a line has get a semaphore with room, however short their wait.
+  async roomy_semaphore() {
+    const tenure = connect();
+    const locks = await times(300, (i) =>
+      tenure.acquire("pool", { limit: 300, waitMs: [0, 1, Infinity][i % 3] }));
+    await Promise.all(locks.map((lock) => lock.release()));
+    for (const permits of [7, [null], [{ key: "pool", limit: 1, weight: 2 }]]) {
+      await assert.rejects(tenure.hold("job", assert.fail, { permits }), { code: "INVALID" });
+    }
+  },
+
   // The proxy resets all calls until every ticket has expired.
   async expired_tickets() {
     let isDown = false;

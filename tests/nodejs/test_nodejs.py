@@ -28,11 +28,11 @@ NODES = {age: TEST_TOOLS / f"node-{age}-{os.uname().machine}/bin/node"
 
 
 class Scenario(Example):
-    def __init__(self, cluster, urls, name):
+    def __init__(self, cluster, urls, name, **variables):
         needs("node")
         command = ["node", "--expose-gc", ROOT / "tests/nodejs/scenarios.mjs", CLIENT, name,
                    cluster.token_file()]
-        super().__init__(cluster, [*command, *urls], {"PATH": os.environ["PATH"]})
+        super().__init__(cluster, [*command, *urls], {"PATH": os.environ["PATH"], **variables})
 
     @contextlib.contextmanager
     def waiting(self):
@@ -71,7 +71,8 @@ def case_nodejs_failures(name):
     "taken_late", "repeated_release", "key_types", "token_file", "default_root", "memory",
     "stale_observer", "crowd", "abort_in_outage", "bad_handlers", "rare_yields", "fake_timers",
     "only_v1", "handle", "own_ttl", "semaphore", "released_by_operator", "error_details",
-    "partial_token", "partial_root", "signal_listeners", "expired_tickets", "late_ticket"])
+    "partial_token", "partial_root", "signal_listeners", "expired_tickets", "late_ticket",
+    "lone_waiter", "mixed_line", "leaving_line", "roomy_semaphore"])
 def case_nodejs_programs(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()

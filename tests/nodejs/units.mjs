@@ -176,7 +176,7 @@ test("without slots only the first of a line polls, and the next when it leaves"
   crowd.refuse(0);
   assert.deepEqual(await crowd.due(), {});
   crowd.clock.ms = 2500;
-  await sleep(20);
+  while (!(0 in await crowd.due())) await sleep(10);
   assert.deepEqual(await crowd.due(), { 0: 1 });
   crowd.leave(0);
   assert.deepEqual(await crowd.due(), { 1: 1 });

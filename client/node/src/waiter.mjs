@@ -22,7 +22,7 @@ export class Waiter {
   /** @type {ReturnType<Slots["request"]> | undefined} */
   #poll;
   #isFirst = false;
-  #firstSince = 0;
+  #movedUpAt = -Infinity; // when it became the first, unless it was that from the start
   #pollAt = 0;
   #mayWaitAt = 0;
   line; holders;
@@ -69,14 +69,15 @@ export class Waiter {
     }
   }
 
-  noteRefusal() {
+  /** @param {number} aheadCount how many older tickets wait for the key that had no room */
+  noteRefusal(aheadCount = 0) {
     const now = performance.now(), { first } = this.#slots;
     this.#poll = void this.#poll?.release();
     this.#wait ??= first.request(this.#alarm.ring);
-    // The more waiters poll, the longer each pauses, as far as its ticket allows. One that has
-    // just become the first polls sooner, since most holds are short.
-    const crowdMs = 50 + 10 * first.queueLength;
-    this.#pollAt = now + jitter(Math.min(this.#roundMs, crowdMs, 10 + now - this.#firstSince));
+    // The pause grows with the waiters that poll or are ahead, as far as the ticket allows. One
+    // that has just become the first polls sooner, since most holds are short.
+    const crowdMs = jitter(50 + 10 * first.queueLength) + 20 * aheadCount;
+    this.#pollAt = now + Math.min(this.#roundMs, crowdMs, 10 + now - this.#movedUpAt);
   }
 
   /** @param {boolean} isFirst */
@@ -85,7 +86,7 @@ export class Waiter {
       this.#wait ??= this.#slots.follower.request(this.#alarm.ring);
     } else if (!this.#isFirst) {
       this.#isFirst = true;
-      this.#firstSince = performance.now();
+      if (this.#wait) this.#movedUpAt = performance.now();
       if (!this.hasSlot) this.#wait = void this.#wait?.release();
       this.#alarm.ring();
     }
