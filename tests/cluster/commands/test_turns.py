@@ -3,12 +3,13 @@ import collections
 import contextlib
 import signal
 import subprocess
+import time
 import types
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from held_commands import WAITS, Queues, leave, run
 
 
@@ -190,20 +191,27 @@ def case_full_queue_waits():
         leave(second)
 
 
+def start_crowd(queues, address, count):
+    """Starts a C program in which `count` threads wait for `k`. Returns once the first queue."""
+    crowd = queues.stack.enter_context(subprocess.Popen(
+        [queues.cluster.program("crowd_driver"), address],
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+    queues.stack.callback(crowd.kill)
+    crowd.stdin.writelines(f"call thread-{number} k\n" for number in range(count))
+    crowd.stdin.flush()
+    wait_until(lambda: queues.describe("k")["waiting"] >= 16, "the first threads queue")
+    return crowd
+
+
 @pytest.mark.quick
+@pytest.mark.slow
 @pytest.mark.rounds(200, long=2000)
 def case_crowd_of_threads(rounds):
     """Only the first of a C client's waiting threads have tickets, and all get the key."""
     with one_node() as queues:
         queues.cli("claim", "k", "--owner", "holder", "--ttl", "5m")
         began = queues.node.status()["applied_index"]
-        crowd = queues.stack.enter_context(subprocess.Popen(
-            [queues.cluster.program("crowd_driver"), queues.node.socket_path],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
-        queues.stack.callback(crowd.kill)
-        crowd.stdin.writelines(f"call thread-{number} k\n" for number in range(rounds))
-        crowd.stdin.flush()
-        wait_until(lambda: queues.describe("k")["waiting"] >= 16, "the first threads queue")
+        crowd = start_crowd(queues, queues.node.socket_path, rounds)
         with contextlib.suppress(subprocess.TimeoutExpired):
             crowd.wait(0.5)
         tickets = queues.describe("k")["waiting"]
@@ -217,3 +225,24 @@ def case_crowd_of_threads(rounds):
         check(entries <= 5 * rounds, f"{entries} log entries for {rounds} holds")
         queues.check_empty("k")
         return entries
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+@pytest.mark.time_bound
+def case_killed_crowd_of_threads():
+    """A process that a signal ends leaves no ticket, at the socket or at the network port."""
+    took_s = []
+    with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
+        queues = Queues(cluster, cluster.nodes[0], stack)
+        queues.cli("claim", "k", "--owner", "holder", "--ttl", "5m")
+        for address in queues.node.socket_path, cluster.url():
+            for number in signal.SIGTERM, signal.SIGKILL:
+                crowd = start_crowd(queues, address, 100)
+                crowd.send_signal(number)
+                began_s = time.monotonic()
+                # A ticket that was left to expire would stay for 5 s or more.
+                wait_until(lambda: queues.describe("k")["waiting"] == 0, "the tickets go", 4)
+                took_s.append(round(time.monotonic() - began_s, 2))
+    check_time(max(took_s) < 1, f"the tickets stayed for {took_s} s")
+    return took_s
