@@ -20,10 +20,21 @@ HOLD = """
 trap 'kill $!; wait; exit' TERM
 exec 3<&0
 while read _ id _ key _; do
-    "$0" hold "$key" --socket "$1" -- sh -c "echo in $id; read _" <&3 &
+    "$0" hold "$key" "$@" -- sh -c "echo in $id; read _" <&3 &
     wait $! && echo out $id
 done
 """
+# The same with `tenure claim --wait`, which has no ticket.
+CLAIM = """
+trap 'kill $!; wait; exit' TERM
+while read _ id _ key _; do
+    "$0" claim "$key" "$@" --wait 1m >&2 &
+    wait $! && echo in $id && read _ && "$0" release "$key" "$@" >&2 && echo out $id || exit
+done
+"""
+# Each contender among these is a process. `named` is a `hold` with an owner, and `nested` one that
+# runs inside another.
+COMMAND_LINES = ("hold", "named", "nested", "claim")
 
 # Each place is a client, its node (0 leads), and whether it uses the network port.
 Place = tuple[str, int, bool]
@@ -32,6 +43,9 @@ PYTHON = [("blocking", 0, False), ("asyncio", 0, True),
 MIXED = [("blocking", 0, False), ("hold", 0, False), ("node", 1, True), ("go", 2, True),
          ("asyncio", 1, True), ("hold", 2, True), ("go", 0, False), ("blocking", 2, True),
          ("node", 0, True), ("asyncio", 0, False)]
+# At one node, which decides in what order it tries its waiters.
+AT_ONE_NODE = [("claim", "claim", "blocking", "go"), ("named", "hold", "node", "asyncio"),
+               ("nested", "blocking", "blocking", "blocking"), ("claim", "named", "nested", "go")]
 
 
 class Contenders(contextlib.ExitStack):
@@ -53,15 +67,20 @@ class Contenders(contextlib.ExitStack):
         shared: dict[Place, Process] = {}
         for number, place in zip(range(count), itertools.cycle(places)):
             name = f"{place[0]}-at-{place[1]}-{number}"
-            if place not in shared or place[0] == "hold":
-                shared[place] = Process(self, name, self.command(*place), python_environment(self))
+            if place not in shared or place[0] in COMMAND_LINES:
+                command = self.command(name, *place)
+                shared[place] = Process(self, name, command, python_environment(self))
             self.drivers[name] = shared[place]
 
-    def command(self, client: str, node_index: int, is_remote: bool) -> list[str]:
+    def command(self, name: str, client: str, node_index: int, is_remote: bool) -> list[str]:
         node = self.nodes[node_index]
         address = self.cluster.url([node], self.token_file) if is_remote else node.socket_path
-        if client == "hold":
-            return ["sh", "-c", HOLD, self.cluster.program("tenure"), address]
+        if client in COMMAND_LINES:
+            tenure, socket = self.cluster.program("tenure"), ["--socket", address]
+            outer = [tenure, "hold", name, *socket, "--"] if client == "nested" else []
+            owner = ["--owner", name] if client in ("named", "claim") else []
+            return [*outer, "sh", "-c", CLAIM if client == "claim" else HOLD, tenure, *socket,
+                    *owner]
         if client == "go":
             return [go_program(f"{HERE}/go_driver", ".", "driver"), address]
         if client == "node":
@@ -128,10 +147,8 @@ def case_fair_shares_in_python() -> str:
     return check_shares(PYTHON, count=4, share=20)
 
 
-@pytest.mark.quick
-@pytest.mark.slow
-@pytest.mark.parametrize("count, share", [(4, 20), (100, 3)])
-def case_fair_shares_in_all_clients(count: int, share: int) -> str:
+def available(places: list[Place]) -> list[Place]:
+    """Leaves out the clients that cannot run on this machine."""
     absent = set()
     try:
         go_program(f"{HERE}/go_driver", ".", "driver")
@@ -141,4 +158,18 @@ def case_fair_shares_in_all_clients(count: int, share: int) -> str:
     if not shutil.which("node"):
         leave_out("Node.js", "`scripts/setup --node` installs it")
         absent.add("node")
-    return check_shares([place for place in MIXED if place[0] not in absent], count, share)
+    return [place for place in places if place[0] not in absent]
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+@pytest.mark.parametrize("count, share", [(4, 20), (100, 3)])
+def case_fair_shares_in_all_clients(count: int, share: int) -> str:
+    return check_shares(available(MIXED), count, share)
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+@pytest.mark.parametrize("mix", AT_ONE_NODE, ids="-".join)
+def case_fair_shares_at_one_node(mix: tuple[str, ...]) -> str:
+    return check_shares(available([(client, 1, False) for client in mix]), count=4, share=10)
