@@ -16,6 +16,7 @@ BATCH = 200  # callers that start together; the orders and answers of more could
 WARM_UP = 20  # waiters
 SETTLE_S, SETTLE_LOOKS = 0.5, 20
 IDLE_S = 5
+TICKETS = AT_NODE + 1  # of a line for a key with one place
 WRITES_PER_HOLD_MAX = 5
 COST_FACTOR_MAX = 1.2
 
@@ -93,7 +94,7 @@ def play(client: str, door: str, lengths: list[int]) -> dict[int, Figures]:
 
 def missed_bounds(lines: dict[int, Figures]) -> list[str]:
     bounds = {length: {"unserved": 0, "errors": 0, "writes_per_hold": WRITES_PER_HOLD_MAX,
-                       "idle_writes": lines[min(lines)]["idle_writes"] + AT_NODE}
+                       "idle_writes": lines[min(lines)]["idle_writes"] + TICKETS}
               for length in lines}
     for shorter, length in itertools.pairwise(sorted(lines)):
         bounds[length]["client_us"] = COST_FACTOR_MAX * lines[shorter]["client_us"]
