@@ -485,22 +485,18 @@ UNIT_WITH(test_cli__a_holder_looks_for_namesakes_again, set_up, tear_down)
     static const struct keyed_outcome granted[] = {
         {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 77}}};
     static const struct keyed_outcome released[] = {{.outcome = {.kind = OUTCOME_KIND_RELEASED}}};
-    static const struct keyed_outcome unlocked[] = {{.outcome = {.kind = OUTCOME_KIND_RELEASED}},
-                                                    {.outcome = {.kind = OUTCOME_KIND_RELEASED}}};
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}},
+        ANSWER(locked), /* the name lock */
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
-        ANSWER(locked), /* the key's lock */
-        ANSWER(locked), /* the name lock */
-        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}}, /* by now */
-        ANSWER(unlocked),
+        {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}}, /* the queue */
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}},
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
-        ANSWER(locked),
-        ANSWER(locked),
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}}, /* the queue */
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
         ANSWER(granted),
-        ANSWER(unlocked),
+        ANSWER(released), /* the name lock */
         ANSWER(released),
     };
     fake_node_script(fixture->node, steps, sizeof steps / sizeof steps[0]);
