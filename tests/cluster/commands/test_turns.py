@@ -142,19 +142,46 @@ def case_try_after_killed_namesake():
         check(ended[:2] == (0, "ran\n"), f"a free key was skipped: {ended}")
 
 
+@pytest.mark.quick
+@pytest.mark.slow
+def case_wait_after_killed_namesake():
+    """A wait that ends before a killed namesake's name lock expires still gets a free key."""
+    with one_node() as queues:
+        holder = queues.enter("k")
+        queues.queue("k", "--owner", "same").process.kill()
+        second = queues.start("k", "--owner", "same", "--wait", "2s", *WAITS)
+        check("HELD" in second.process.stderr.readline(), "no refusal")
+        leave(holder)
+        check(second.line().startswith("in "), "a free key was skipped")
+        leave(second)
+
+
+def name_locks(queues):
+    return queues.cluster.cli_json(queues.node, "list", "--namespace", "tenure.hold")[1]["leases"]
+
+
+def case_try_beside_paused_namesake():
+    """A try leaves a free key alone if the node would grant its lease to a paused namesake too."""
+    with one_node() as queues:
+        same = ("--owner", "same", "--ttl", "2s")
+        holder, _ = queues.enter("k"), queues.enter("a")
+        queues.queue("k", "--permit", "a=exclusive")
+        queues.queue("k", *same).process.send_signal(signal.SIGSTOP)
+        wait_until(lambda: not name_locks(queues), "its name lock expires")
+        leave(holder)
+        ended = run(queues.cluster, queues.node, "k", *same, "--wait", "0s", "--", "echo", "ran")
+        check(ended[:2] == (121, "") and "same owner name" in ended[2], f"the try gave {ended}")
+
+
 def case_paused_namesake():
     """The node would grant a paused waiter the lease of a namesake, whose command would end."""
     with one_node() as queues:
         same = ("--owner", "same", "--ttl", "2s")
         holder, paused = queues.enter("k"), queues.queue("k", *same)
         paused.process.send_signal(signal.SIGSTOP)
-
-        def name_locks():
-            return queues.cluster.cli_json(queues.node, "list", "--namespace", "tenure.hold")[1]
-
-        wait_until(lambda: not name_locks()["leases"], "its name lock expires")
+        wait_until(lambda: not name_locks(queues), "its name lock expires")
         second = queues.start("k", *same, *WAITS)
-        wait_until(lambda: name_locks()["leases"], "the namesake has the name lock")
+        wait_until(lambda: name_locks(queues), "the namesake has the name lock")
         leave(holder)
         token = int(second.line().split()[1])
         check(queues.describe("k")["lease"]["token"] == token, "two were granted the key")
