@@ -162,7 +162,7 @@ async def test_a_suspend_counts_against_the_wait_of_a_task_in_a_line(world):
     assert isinstance(late.exception(), LockTimeoutError)
 
 
-@pytest.mark.parametrize("kind", ASKS)
+@pytest.mark.parametrize("kind", ["fair lock", "semaphore"])
 async def test_the_waiters_of_a_dead_host_are_not_granted_in_turn(world, remote, kind):
     """The node receives nothing more from the host, and sees no connection close."""
     for _ in range(10):
@@ -172,6 +172,22 @@ async def test_the_waiters_of_a_dead_host_are_not_granted_in_turn(world, remote,
     await world.at(15_100)  # This node renews a ticket until its wait ends, after 5 s.
     world.node.fault = lambda method: None
     assert await world.client("you").acquire("box", ttl_ms=TTL_MS)
+
+
+async def test_a_remote_wait_without_a_ticket_keeps_its_place_at_the_node(world, remote):
+    await Crowd(world).gather_locks("lock", ["lone"])
+    await world.at(40_000)
+    assert len(world.node.times("claim")) == 3  # the holder's, a try and a wait
+
+
+async def test_a_lock_joins_a_long_line_without_a_try_that_could_pass_it(world):
+    crowd = await Crowd(world).gather_locks("fair lock", range(FEW))
+    before = len(world.node.requests)
+    late = asyncio.create_task(ASKS["fair lock"](crowd.client, ttl_ms=TTL_MS))
+    await world.at(world.ms + 100)
+    assert len(world.node.requests) == before
+    await crowd.drain()
+    await (await late).release()
 
 
 async def test_locks_wait_in_their_line_while_the_queue_is_full(world):
