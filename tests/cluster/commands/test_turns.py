@@ -160,6 +160,28 @@ def name_locks(queues):
     return queues.cluster.cli_json(queues.node, "list", "--namespace", "tenure.hold")[1]["leases"]
 
 
+@pytest.mark.quick
+@pytest.mark.slow
+def case_teardown_beside_namesake():
+    """A waiting hold and a waiting teardown of one owner run in turn, whichever came first."""
+    with one_node() as queues:
+        same = ("k", "--owner", "same", "--wait", "20s", *WAITS)
+        for verbs in ("hold", "teardown"), ("teardown", "hold"):
+            holder = queues.enter("k")
+            first = queues.start(*same, verb=verbs[0])
+            wait_until(lambda: name_locks(queues), f"{verbs[0]} has the name lock", 5)
+            second = queues.start(*same, verb=verbs[1])
+            check("HELD" in second.process.stderr.readline(), "no refusal")
+            leave(holder)
+            for verb, held in zip(verbs, (first, second)):
+                said = held.line().split()
+                check(said[:1] == ["in"], f"{verb} did not run")
+                token = queues.describe("k")["lease"]["token"]
+                check(token == int(said[1]), f"{verb} lost the key to its namesake")
+                leave(held)
+            queues.check_empty("k")
+
+
 def case_try_beside_paused_namesake():
     """A try leaves a free key alone if the node would grant its lease to a paused namesake too."""
     with one_node() as queues:
