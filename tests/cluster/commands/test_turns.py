@@ -163,10 +163,11 @@ def name_locks(queues):
 @pytest.mark.quick
 @pytest.mark.slow
 def case_teardown_beside_namesake():
-    """A waiting hold and a waiting teardown of one owner run in turn, whichever came first."""
+    """A waiting hold and a teardown or elect of its owner run in turn, whichever came first."""
     with one_node() as queues:
         same = ("k", "--owner", "same", "--wait", "20s", *WAITS)
-        for verbs in ("hold", "teardown"), ("teardown", "hold"):
+        for verbs in (("hold", "teardown"), ("teardown", "hold"), ("hold", "elect"),
+                      ("elect", "hold")):
             holder = queues.enter("k")
             first = queues.start(*same, verb=verbs[0])
             wait_until(lambda: name_locks(queues), f"{verbs[0]} has the name lock", 5)
@@ -180,6 +181,44 @@ def case_teardown_beside_namesake():
                 check(token == int(said[1]), f"{verb} lost the key to its namesake")
                 leave(held)
             queues.check_empty("k")
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_claim_beside_namesake():
+    """A waiting hold and a waiting claim or acquire of one owner do not replace each other."""
+    same = ("--owner", "same", "--wait", "20s")
+
+    def finish_hold(held):
+        said = held.line().split()
+        check(said[:1] == ["in"], "the hold did not run")
+        check(queues.describe("k")["lease"]["token"] == int(said[1]), "the hold lost its lease")
+        leave(held)
+
+    def finish_claim(claim):
+        said = claim.line()
+        check(claim.process.wait(20) == 0 and "held_before" not in said, said)
+        check(f" token={queues.describe('k')['lease']['token']} " in said, "its lease was replaced")
+        queues.cli("release", "k", "--owner", "same")
+
+    with one_node() as queues:
+        for verb in "claim", "acquire":
+            holder, held = queues.enter("k"), queues.queue("k", *same)
+            claim = queues.start("k", *same, verb=verb)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                claim.process.wait(0.5)
+            leave(holder)
+            finish_hold(held)
+            finish_claim(claim)
+
+            holder, claim = queues.enter("k"), queues.start("k", *same, verb=verb)
+            wait_until(lambda: "same" in queues.cli("describe", "k", "--why")[1], "it waits")
+            held = queues.start("k", *same, *WAITS)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                held.process.wait(0.5)
+            leave(holder)
+            finish_claim(claim)
+            finish_hold(held)
 
 
 def case_try_beside_paused_namesake():

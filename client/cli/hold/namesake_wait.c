@@ -1,0 +1,102 @@
+/* Errors are left for the command itself to meet and report. It needs no right to the name lock. */
+#include "client/cli/hold/namesake_wait.h"
+
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/cli/hold/acquire_lock.h"
+
+#define POLL_MS 100u
+
+struct holder {
+    uint64_t token; /* 0 if the key is free or cannot be read */
+    bool is_namesake;
+    bool is_unknown; /* true if the key cannot be read */
+};
+
+static void shorten_wait(struct options *options, uint64_t spent_ms);
+static bool await_namesake(const struct cli *cli, uint64_t began_ns, uint64_t wait_ms);
+static struct holder read_holder(const struct cli *cli);
+
+enum exit_code run_after_namesakes(struct cli *cli, enum exit_code (*command)(struct cli *cli))
+{
+    struct options *options = &cli->options;
+    const char *given = getenv("TENURE_OWNER");
+    bool is_named = options->owner != NULL || (given != NULL && given[0] != '\0');
+    if (!is_named || options->wait_ms == 0 || options->arg_count != 1) {
+        return command(cli);
+    }
+    uint64_t began_ns = tenure_now_ns();
+    struct holder holder = read_holder(cli);
+    struct acquire_lock *lock = NULL;
+    if (holder.token != 0 && !holder.is_namesake) {
+        lock = acquire_lock_create(options, options->args[0], tenure_client_owner(cli->client), -1);
+        if (lock == NULL) {
+            complain("INTERNAL: out of memory or file descriptors; check `ulimit -n`", NULL);
+            return EXIT_CODE_INTERNAL;
+        }
+    }
+    bool is_clear = true;
+    if (lock != NULL && acquire_lock_share(lock, 0) == SHARE_BLOCKED) {
+        uint64_t wait_ms = options->has_deadline ? min_u64(options->wait_ms, options->deadline_ms)
+                                                 : options->wait_ms;
+        (void)acquire_lock_share(lock, wait_ms);
+        is_clear = await_namesake(cli, began_ns, wait_ms);
+    }
+    shorten_wait(options, (tenure_now_ns() - began_ns) / NS_PER_MS);
+    enum exit_code code = EXIT_CODE_REFUSED;
+    if (is_clear) {
+        code = command(cli);
+    } else {
+        complain("REFUSED: another process holds the key under the same owner name",
+                 options->args[0]);
+    }
+    acquire_lock_destroy(lock);
+    return code;
+}
+
+static void shorten_wait(struct options *options, uint64_t spent_ms)
+{
+    options->wait_ms -= min_u64(spent_ms, options->wait_ms);
+    if (options->has_deadline && options->deadline_ms > DEADLINE_MS_MIN) {
+        options->deadline_ms -= min_u64(spent_ms, options->deadline_ms - DEADLINE_MS_MIN);
+    }
+}
+
+/* Waits for the end of the lease that the owner has now, if any. Returns false if it outlasts the
+ * wait. A later lease may be that of another `claim`, which this one may take over. */
+static bool await_namesake(const struct cli *cli, uint64_t began_ns, uint64_t wait_ms)
+{
+    uint64_t token = 0;
+    for (;;) {
+        struct holder holder = read_holder(cli);
+        token = token == 0 ? holder.token : token;
+        if (!holder.is_unknown && (!holder.is_namesake || holder.token != token)) {
+            return true;
+        }
+        if ((tenure_now_ns() - began_ns) / NS_PER_MS >= wait_ms) {
+            return false;
+        }
+        (void)poll(NULL, 0, POLL_MS);
+    }
+}
+
+static struct holder read_holder(const struct cli *cli)
+{
+    const struct tenure_item item = {.key = cli->options.args[0]};
+    const struct tenure_call call = {
+        .deadline_ms = cli->options.deadline_ms, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (tenure_owner(cli->client, &call, &reply, NULL) != TENURE_ERROR_NONE) {
+        return (struct holder){.is_unknown = true};
+    }
+    const struct tenure_lease *lease = &reply->leases[0];
+    struct holder holder = {0};
+    if (lease->key != NULL) {
+        holder.token = lease->token;
+        holder.is_namesake = strcmp(lease->owner, tenure_client_owner(cli->client)) == 0;
+    }
+    tenure_reply_free(reply);
+    return holder;
+}
