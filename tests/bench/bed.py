@@ -227,6 +227,13 @@ class Cluster(Nodes):
         if done.returncode != 0:
             self.stop()
             raise SystemExit(f"bench: the cluster does not start: {done.stderr}")
+        file = pathlib.Path(folder, "1", "password")  # a release before 0.15.0 makes none
+        self.password = file.read_text("ascii").strip() if file.exists() else None
+
+    def redis_url(self, path):
+        """That of the node with this socket, as the load generator takes it."""
+        login = f"{self.password}@" if self.password else ""
+        return f"redis://{login}{self.status(path)['redis_address']}"
 
     def stop(self):
         subprocess.run([self.tenure, "cluster", "dev", "--stop", "--dir", self.folder], check=False,

@@ -16,9 +16,10 @@
  *
  * A socket may be tenure://IPv4:PORT, a network port, with the token in $TENURE_TOKEN_FILE.
  *
- * A socket may be redis://IPv4:PORT or redis:///PATH. The last three then send SET NX with a random
- * value, and redis-py's release script by its digest, which a real Redis must have loaded. The
- * others, but for renew_all, need a real Redis: a read is GET, and a write one call of a script.
+ * A socket may be redis://[PASSWORD@]IPv4:PORT or redis:///PATH. The last three then send SET NX
+ * with a random value, and redis-py's release script by its digest, which a real Redis must have
+ * loaded. The others, but for renew_all, need a real Redis: a read is GET, and a write one call of
+ * a script.
  *
  * Connections are spread over the sockets in turn; each is an owner with its own share of the keys,
  * taken before the clock starts. With a period, for one connection only, requests are at least so
@@ -142,6 +143,7 @@ static int connect_to(const char *path);
 static int connect_tcp(const char *address);
 static void keys_make(struct load *load);
 static void connections_open(struct load *load, char *sockets);
+static int connect_with_password(const char *login);
 static void log_in(struct load *load, struct connection *connection);
 static void scripts_load(struct load *load, struct connection *connection);
 static void take_all(struct load *load);
@@ -353,7 +355,11 @@ static void connections_open(struct load *load, char *sockets)
         bool is_remote = strncmp(path, REMOTE_SCHEME, strlen(REMOTE_SCHEME)) == 0;
         path += is_remote ? strlen(REMOTE_SCHEME) : 0;
         bool is_tcp = is_remote || (connection->speaks_redis && path[0] != '/');
-        connection->fd = is_tcp ? connect_tcp(path) : connect_to(path);
+        if (is_tcp && strchr(path, '@') != NULL) {
+            connection->fd = connect_with_password(path);
+        } else {
+            connection->fd = is_tcp ? connect_tcp(path) : connect_to(path);
+        }
         buf_init(&connection->in, MESSAGE_LEN_MAX + 65536u);
         proto_scanner_init(&connection->scanner);
         (void)snprintf(connection->owner, sizeof connection->owner,
@@ -363,6 +369,20 @@ static void connections_open(struct load *load, char *sockets)
             log_in(load, connection);
         }
     }
+}
+
+/* Connects to the Redis port PASSWORD@IPv4:PORT, and logs in. */
+static int connect_with_password(const char *login)
+{
+    int len = (int)strcspn(login, "@");
+    int fd = connect_tcp(login + len + 1);
+    char reply[sizeof "+OK\r\n"] = "";
+    errno = EACCES;
+    if (dprintf(fd, "*2\r\n$4\r\nAUTH\r\n$%d\r\n%.*s\r\n", len, len, login) < 0 ||
+        recv(fd, reply, sizeof reply - 1, MSG_WAITALL) < 0 || strcmp(reply, "+OK\r\n") != 0) {
+        fail("AUTH");
+    }
+    return fd;
 }
 
 /* Starts TLS, without verifying the node, sends the token, and draws a channel. */

@@ -208,7 +208,7 @@ def case_batches(trial):
 
 
 def redis_ports(cluster):
-    return [f"redis://{cluster.status(path)['redis_address']}" for path in cluster.sockets()]
+    return [cluster.redis_url(path) for path in cluster.sockets()]
 
 
 def case_redis_rate(trial):
@@ -231,7 +231,7 @@ def case_front_ends(trial):
     trial.warm(*clusters.values())
 
     def lock(cluster, count):
-        leader = f"redis://{cluster.status(cluster.leader_socket())['redis_address']}"
+        leader = cluster.redis_url(cluster.leader_socket())
         ports = sorted(redis_ports(cluster), key=leader.__eq__)  # one connection asks a follower
         return cluster.load("lock", count, trial.seconds(1), ports)
 

@@ -27,18 +27,25 @@ def case_script_rate(trial):
                 judged_from=5)
 
 
-def keep_looping(port, script, is_over):
-    with Wire(port) as wire:
+def logged_in(cluster):
+    """A connection to the leader's Redis port."""
+    wire = Wire(int(cluster.status(cluster.leader_socket())["redis_address"].rpartition(":")[2]))
+    check(not cluster.password or wire.ask("AUTH", cluster.password) == "OK", "no login")
+    return wire
+
+
+def keep_looping(wire, script, is_over):
+    with wire:
         while not is_over.is_set():
             check(isinstance(wire.ask("EVAL", script, 0), Error), f"{script} has ended")
 
 
-def renew_beside(port, loops, seconds):
+def renew_beside(cluster, loops, seconds):
     """Renews one lock by an unknown script, while a connection for each of `loops` repeats it."""
     is_over, times_ms = threading.Event(), []
-    with Wire(port) as wire, concurrent.futures.ThreadPoolExecutor() as pool:
+    with logged_in(cluster) as wire, concurrent.futures.ThreadPoolExecutor() as pool:
         check(wire.ask("SET", "lock", "mine", "EX", 60) == "OK", "no lock")
-        runs = [pool.submit(keep_looping, port, script, is_over) for script in loops]
+        runs = [pool.submit(keep_looping, logged_in(cluster), script, is_over) for script in loops]
         try:
             end_s = time.monotonic() + seconds
             while (began_s := time.monotonic()) < end_s or len(times_ms) < 2:
@@ -57,9 +64,8 @@ def renew_beside(port, loops, seconds):
 def case_script_loop(trial):
     """Renewals by a script, alone and beside scripts that loop at the same node."""
     cluster, seconds = trial.cluster("--redis"), trial.seconds(3)
-    port = int(cluster.status(cluster.leader_socket())["redis_address"].rpartition(":")[2])
-    trial.interleave({"renew": {"alone": lambda: renew_beside(port, [], seconds),
-                                "beside loops": lambda: renew_beside(port, LOOPS, seconds)}})
+    trial.interleave({"renew": {"alone": lambda: renew_beside(cluster, [], seconds),
+                                "beside loops": lambda: renew_beside(cluster, LOOPS, seconds)}})
     rise = (trial.median("renew", "beside loops", "p99_ms")
             - trial.median("renew", "alone", "p99_ms"))
     trial.bound(rise <= 5, f"looping scripts add at most 5 ms to the p99 of renewals ({rise:.1f})",

@@ -44,7 +44,9 @@ if git init -q "$folder" 2>/dev/null; then
     expect "what git would add" "" "$added"
 fi
 expect "other lines" 3 "$(wc -l <"$folder/out")"
-expect "dashboard" "dashboard: http://$(http_of 1)/" "$(cat "$folder/err")"
+password=$(cat "$dir/1/password")
+expect "the password's mode" 600 "$(stat -c %a "$dir/1/password")"
+expect "dashboard" "dashboard: http://dev:$password@$(http_of 1)/" "$(cat "$folder/err")"
 voters=$("$tenure" cluster members --socket "$dir/2/api.sock" | grep -c ' voter ')
 expect "voters" 3 "$voters"
 "$tenure" take box --owner gateway-a --ttl 5m --socket "$dir/3/api.sock" >/dev/null
@@ -91,10 +93,11 @@ cp "$dir/1/http-address" "$dir/3/http-address"
     fail "after a full stop: exit $?"
 redis=$("$tenure" status --json --socket "$dir/1/api.sock" |
     sed -n 's/.*"redis_address": "\(127.0.0.1:[0-9]*\)".*/\1/p')
-expect "Redis URL" "Redis locks: redis://$redis/0" "$(tail -n 1 "$folder/err")"
+expect "Redis URL" "Redis locks: redis://default:$password@$redis/0" "$(tail -n 1 "$folder/err")"
 kill -9 "$(pid_of 1)"
 "$tenure" cluster dev 3 --redis --dir "$dir" --json >"$folder/out" || fail "--json: exit $?"
-grep -q "\"redis_url\": \"redis://$redis/0\"" "$folder/out" || fail "$(cat "$folder/out")"
+grep -q "\"redis_url\": \"redis://default:$password@$redis/0\"" "$folder/out" ||
+    fail "$(cat "$folder/out")"
 "$tenure" owner box --socket "$dir/1/api.sock" | grep -q 'owner=gateway-a' ||
     fail "the lease did not survive"
 

@@ -28,7 +28,7 @@ EVERYTHING = {
     "assignedUser": True,
     "terminationGracePeriodSeconds": 2592000,
     "extraArgs": ["--connections-max=4096"],
-    "redis": {"enabled": True},
+    "redis": {"enabled": True, "plaintext": True},
     "monitoring": {"podMonitor": True, "alerts": True, "labels": {"release": "prometheus"}},
     "networkPolicy": {"enabled": True, "clients": [{"namespaceSelector": {}}]},
 }
@@ -127,7 +127,7 @@ def check_plain_manifests(decoder, redis_patch):
     values = {"existingSecret": "tenure-bootstrap", "upgradeCheck": False}
     plain = decode(decoder, manifests / "voters.yaml")
     assert render(decoder, values) == plain, "voters.yaml differs from the chart"
-    values["redis"] = {"enabled": True, "existingSecret": "tenure-redis"}
+    values["redis"] = {"enabled": True, "plaintext": True, "existingSecret": "tenure-redis"}
     plain |= decode(decoder, manifests / "redis/service.yaml")
     plain["StatefulSet/tenure"] = patched(plain["StatefulSet/tenure"], redis_patch)
     assert render(decoder, values) == plain, "the Redis overlay differs from the chart"
@@ -234,7 +234,8 @@ def check_network_policy(decoder):
     """Kubernetes lets everybody through a rule with an empty `from`, so there must be none."""
     for peers, ports in (({}, [{7420}, {7421}, {7420, 7421, 7422, 6379}, {7421}]),
                          ({"clients": [], "monitors": []}, [{7420}, {7421}])):
-        values = {"redis": {"enabled": True}, "networkPolicy": {"enabled": True, **peers}}
+        values = {"redis": {"enabled": True, "plaintext": True},
+                  "networkPolicy": {"enabled": True, **peers}}
         objects = render(decoder, values)
         rules = objects["NetworkPolicy/tenure"]["spec"]["ingress"]
         assert [{port["port"] for port in rule["ports"]} for rule in rules] == ports
@@ -256,6 +257,10 @@ def check_two_releases(decoder):
 
 
 def check_bad_values(decoder):
+    assert "redis.plaintext=true" in refusal(decoder, {"redis": {"enabled": True}})
+    with_tls = {"redis": {"enabled": True},
+                "extraArgs": ["--redis-tls-cert=/tls/tls.crt", "--redis-tls-key=/tls/tls.key"]}
+    assert "--redis-plaintext" not in str(render(decoder, with_tls))
     for name, value in BAD_VALUES:
         for key in reversed(name.split(".")):
             value = {key: value}
@@ -296,7 +301,7 @@ def api_server(objects):
 
 def check_upgrade(decoder):
     """Each installation draws its secrets. An upgrade keeps them, and the number of voters."""
-    values = {"redis": {"enabled": True}}
+    values = {"redis": {"enabled": True, "plaintext": True}}
     installed = render(decoder, values)
     assert secrets_of(render(decoder, values)) != secrets_of(installed)
     assert "immutable" not in installed["Secret/tenure-bootstrap"]

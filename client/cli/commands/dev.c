@@ -8,7 +8,8 @@
  *
  * The first node bootstraps the cluster. Once the existing members run, each node whose data
  * directory shows no membership joins with the token in its file `join-token`. With --remote,
- * DIR/client.token is the token file for clients on other hosts. */
+ * DIR/client.token is the token file for clients on other hosts. DIR/1/password guards the
+ * dashboards and Redis ports of all nodes, since every user of the machine can reach loopback. */
 #include "client/cli/cli.h"
 
 #include <errno.h>
@@ -25,6 +26,7 @@
 #include <unistd.h>
 
 #include "client/cli/commands/dev_clients.h"
+#include "client/cli/commands/secret.h"
 #include "client/cli/screen.h"
 
 #define NODES_MAX      15u
@@ -38,6 +40,7 @@
 #define VOTERS_WANTED  3u
 #define ENDING_MS_MAX  1000u
 #define TEXT_LEN_MAX   256u
+#define URL_LEN_MAX    (2 * TEXT_LEN_MAX + 32)
 #define LOOPBACK       "127.0.0.1"
 #define ANY_PORT       LOOPBACK ":0"
 #define REMOTE_PORT    7422u /* node 1's network port with --remote; the others follow it */
@@ -80,6 +83,8 @@ struct dev {
     bool api;
     const char *remote; /* the IP address of the network ports; NULL without --remote */
     char client_token[PATH_MAX];
+    char password_file[PATH_MAX];
+    char password[TEXT_LEN_MAX];
     char program[PATH_MAX]; /* the path of tenured */
     struct dev_node nodes[NODES_MAX];
     unsigned count;
@@ -98,6 +103,7 @@ static bool is_ignored(const char *gitignore, const char *name);
 static bool node_open(struct dev *dev, unsigned number, bool create);
 static bool choose_socket(const struct dev *dev, struct dev_node *node);
 static bool path_of(char *out, const char *directory, const char *name);
+static bool make_password(struct dev *dev);
 static bool warn_of_stopped_members(struct dev *dev);
 static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
@@ -120,6 +126,8 @@ static bool write_line(const char *path, const char *line);
 static void show_log(const struct dev_node *node);
 static void step_wait(void);
 static void show(const struct cli *cli, const struct dev *dev);
+static void dashboard_url(const struct dev *dev, const struct dev_node *node, char *out_url);
+static void redis_url(const struct dev *dev, const struct dev_node *node, char *out_url);
 static void show_network_ports(const struct dev *dev);
 static void print_export(const char *socket);
 
@@ -167,7 +175,7 @@ enum exit_code command_cluster_dev(struct cli *cli)
 
 static enum exit_code start(struct cli *cli, struct dev *dev)
 {
-    if (!find_program(dev->program)) {
+    if (!find_program(dev->program) || !make_password(dev)) {
         return EXIT_CODE_INTERNAL;
     }
     if (!warn_of_stopped_members(dev)) {
@@ -216,6 +224,23 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
         show(cli, dev);
     }
     return code;
+}
+
+/* Reads the ports' password, which the first start draws. Prints an error if that fails. */
+static bool make_password(struct dev *dev)
+{
+    if (!path_of(dev->password_file, dev->nodes[0].directory, "password")) {
+        return false;
+    }
+    if (!secret_ensure(dev->password_file)) {
+        complain(dev->password_file, strerror(errno));
+        return false;
+    }
+    if (!read_line(dev->password_file, dev->password, sizeof dev->password)) {
+        complain(dev->password_file, "holds no password; remove it to get a new one");
+        return false;
+    }
+    return true;
 }
 
 /* Warns if an earlier run made more members than this one starts, since the start may then wait in
@@ -576,7 +601,8 @@ __attribute__((noreturn)) static void node_run(const struct dev *dev, const stru
     const char *how = !node->joins ? NULL : dev->no_tls ? "--join" : "--join-file";
     execlp(dev->program, "tenured", "--data", node->data, "--socket", node->socket, "--listen",
            node->address, "--http", node->http, "--redis", node->redis, "--api", node->api,
-           dev->no_tls ? "--no-tls" : "--tls", how,
+           "--http-password-file", dev->password_file, "--redis-password-file",
+           dev->redis ? dev->password_file : "", dev->no_tls ? "--no-tls" : "--tls", how,
            dev->no_tls ? dev->nodes[0].address : node->token_file, NULL);
     fprintf(stderr, "cannot run %s: %s\n", dev->program, strerror(errno));
     _exit(127);
@@ -823,6 +849,7 @@ static void step_wait(void)
 static void show(const struct cli *cli, const struct dev *dev)
 {
     json_t *nodes = cli->options.json ? json_array() : NULL;
+    char url[URL_LEN_MAX];
     for (unsigned i = 0; i < dev->count; i++) {
         const struct dev_node *node = &dev->nodes[i];
         if (nodes == NULL) {
@@ -840,8 +867,7 @@ static void show(const struct cli *cli, const struct dev *dev)
         json_set(object, "pid", json_number((uint64_t)node->pid));
         json_set(object, "http_address", json_text(node->http));
         if (dev->redis) {
-            char url[TEXT_LEN_MAX + 16];
-            (void)snprintf(url, sizeof url, "redis://%s/0", node->redis);
+            redis_url(dev, node, url);
             json_set(object, "redis_url", json_text(url));
         }
         if (dev->api) {
@@ -855,15 +881,17 @@ static void show(const struct cli *cli, const struct dev *dev)
         json_print(object);
     } else if (dev->nodes[0].http[0] != '\0') {
         (void)fflush(stdout);
-        fputs("dashboard: http://", stderr);
-        print_text(stderr, dev->nodes[0].http);
-        fputs("/\n", stderr);
+        dashboard_url(dev, &dev->nodes[0], url);
+        fputs("dashboard: ", stderr);
+        print_text(stderr, url);
+        fputc('\n', stderr);
     }
     if (nodes == NULL && dev->redis) {
         (void)fflush(stdout);
-        fputs("Redis locks: redis://", stderr);
-        print_text(stderr, dev->nodes[0].redis);
-        fputs("/0\n", stderr);
+        redis_url(dev, &dev->nodes[0], url);
+        fputs("Redis locks: ", stderr);
+        print_text(stderr, url);
+        fputc('\n', stderr);
     }
     if (nodes == NULL && dev->api) {
         show_network_ports(dev);
@@ -871,6 +899,17 @@ static void show(const struct cli *cli, const struct dev *dev)
     if (screen_is_used(cli)) {
         print_export(dev->nodes[0].socket);
     }
+}
+
+/* The URL has the password, so that one click opens the page. */
+static void dashboard_url(const struct dev *dev, const struct dev_node *node, char *out_url)
+{
+    (void)snprintf(out_url, URL_LEN_MAX, "http://dev:%s@%s/", dev->password, node->http);
+}
+
+static void redis_url(const struct dev *dev, const struct dev_node *node, char *out_url)
+{
+    (void)snprintf(out_url, URL_LEN_MAX, "redis://default:%s@%s/0", dev->password, node->redis);
 }
 
 static void show_network_ports(const struct dev *dev)

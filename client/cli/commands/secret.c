@@ -1,5 +1,5 @@
 /* cluster secret: makes the secret of `tenured --bootstrap-secret-file`. It needs no node. */
-#include "client/cli/cli.h"
+#include "client/cli/commands/secret.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/cli/cli.h"
 #include "fsm/base/digits.h"
 
 /* The number of random bytes in a generated secret. */
@@ -51,6 +52,13 @@ enum exit_code command_cluster_secret(struct cli *cli)
         puts(created ? " has a new secret" : " exists already; nothing was changed");
     }
     return EXIT_CODE_DONE;
+}
+
+bool secret_ensure(const char *path)
+{
+    char text[TEXT_LEN + 1];
+    bool created = false;
+    return draw_secret(text) && create_secret(path, text, &created);
 }
 
 static bool draw_secret(char out_text[TEXT_LEN + 1])

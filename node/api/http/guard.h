@@ -12,6 +12,7 @@
 struct http_guard {
     struct password password; /* zeroed if no password is configured */
     bool is_loopback;         /* the server listens on this machine only */
+    bool admits_all_users;    /* the local API is open to every user of this machine */
     bool allows_plaintext;    /* access tokens may cross the network without TLS */
     const char *hosts;        /* borrowed; allowed host names besides localhost, comma-separated */
 };
@@ -19,7 +20,7 @@ struct http_guard {
 enum guard_verdict {
     GUARD_VERDICT_ALLOWED,
     GUARD_VERDICT_FOREIGN_HOST,
-    GUARD_VERDICT_NO_PASSWORD_SET, /* the server listens beyond loopback but has no password */
+    GUARD_VERDICT_NO_PASSWORD_SET, /* the server needs a password but has none */
     GUARD_VERDICT_EXPOSED_TOKEN,  /* an access token came in plaintext; page_login.c decides that */
     GUARD_VERDICT_WRONG_PASSWORD, /* the request's password is wrong or missing */
 };

@@ -216,6 +216,7 @@ static enum status prepare_server(struct http *http, const struct http_config *c
     struct address address;
     CHECK(address_parse(slice_text(config->listen), &address) == STATUS_OK);
     http->guard.is_loopback = address_is_loopback(&address);
+    http->guard.admits_all_users = config->admits_all_users;
     http->guard.allows_plaintext = config->allows_plaintext;
     http->guard.hosts = config->hosts;
     enum status st = STATUS_OK;

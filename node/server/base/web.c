@@ -154,6 +154,7 @@ static struct http_config http_config_of(const struct config *config, uint32_t d
         .hosts = config->http_hosts,
         .descriptors_max = descriptors_max,
         .allows_plaintext = config->http_plaintext,
+        .admits_all_users = node_config_admits_all_users(config),
     };
 }
 

@@ -29,7 +29,7 @@ def case_saved_pem():
         files = make_certificate(cluster, "saved")
         cert, key = (saved_as(path, "utf-8-sig") for path in files)
         wide = [(saved_as(files[0], "utf-16"), key), (cert, saved_as(files[1], "utf-16"))]
-        port = ["--redis", f"127.0.0.1:{free_port()}"]
+        port = ["--redis", f"127.0.0.1:{free_port()}", "--socket-mode", "0666"]
         for pair in wide:
             done = subprocess.run([*node.command(None), *port, *tls_option(*pair)],
                                   capture_output=True, text=True, timeout=60, check=False)

@@ -111,7 +111,8 @@ def case_own_addresses():
         path = os.path.join(node.folder, "redis.sock")
         expect_accepted(node, ["--http", first, "--api", second, "--redis", path])
         expect_accepted(node, ["--http", second, "--api", first, "--redis", path])
-        expect_accepted(node, ["--redis", first, "--api", ANY, "--listen", f"0.0.0.0:{node.port}"])
+        expect_accepted(node, ["--redis", first, "--socket-mode", "0666", "--api", ANY,
+                               "--listen", f"0.0.0.0:{node.port}"])
         expect_accepted(node, ["--listen", f"[::]:{node.port}"] if has_ipv6() else [])
         node.pause()
         code, text = run_with(node, CHECK)

@@ -46,7 +46,7 @@ def case_impossible_options():
                 expect_refusal(cluster, [*place.options(**options), *mode], 2, words)
                 check(sorted(os.walk(place.folder)) == before, f"{options}: a file was made")
         accepted = [{"listen": one, "http": f"127.0.0.2:{port}"},
-                    {"http": "127.0.0.1:0", "redis": "127.0.0.1:0"},
+                    {"http": "127.0.0.1:0", "redis": "127.0.0.1:0", "socket-mode": "0666"},
                     {"socket": place.path("data/api"), "redis": place.path("data/api2")}]
         for options in accepted:
             code, lines = run_node(cluster, [*place.options(**options), "--check-config"])

@@ -247,7 +247,7 @@ def case_manual_redis():
         port = cluster.nodes[0].redis_port
         await_port(port)
         check(":6379/" in program, "the program names another port")
-        program = program.replace(":6379/", f":{port}/")
+        program = program.replace(":6379/", f":{port}/").replace(":PASSWORD@", "")
         tokens = [int(subprocess.check_output([sys.executable, "-c", program])) for _ in range(2)]
     check(tokens[0] < tokens[1], f"tokens {tokens}")
     return f"{count} commands and one program"

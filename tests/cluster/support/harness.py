@@ -154,6 +154,8 @@ class Node(Endpoint):
         self.name = None  # of its host, which then is all that its command says of its address
         self.prefix = []  # what begins its command
         self.options = []  # of this node alone
+        # Its dashboard and Redis port need no password on loopback, as its socket admits all users.
+        self.opens_ports = True
         self.advertised = None  # None: its address
         self.program = cluster.tenured
         if cluster.network:
@@ -189,6 +191,9 @@ class Node(Endpoint):
         if join:
             arguments += ["--join", join]
         options = self.cluster.options + self.options
+        names = {str(word).partition("=")[0] for word in options}
+        if self.opens_ports and names & {"--http", "--redis"} and "--socket-mode" not in names:
+            arguments += ["--socket-mode", "0666"]
         return arguments + options + ([] if "--election" in options else self.cluster.election)
 
     def start(self, join=None, traps=None):

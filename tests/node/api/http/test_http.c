@@ -162,7 +162,7 @@ static struct bed *serve(void **state, uint32_t request_ms)
 {
     struct bed *bed = *state;
     char why[HTTP_WHY_LEN];
-    struct http_config config = {"127.0.0.1:0", "", "", CONNECTIONS, request_ms, false, NULL};
+    struct http_config config = {"127.0.0.1:0", "", "", CONNECTIONS, request_ms, false, true, NULL};
     assert_int_equal(http_open(bed->loop, &config, why, &bed->http), STATUS_OK);
     const struct http_route routes[] = {
         {"/echo", true, on_echo, bed},   {"/guarded", false, on_echo, bed},
@@ -478,7 +478,8 @@ UNIT_WITH(test_http__a_port_that_is_taken_is_named, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     char why[HTTP_WHY_LEN];
-    struct http_config config = {http_address(bed->http), "", "", CONNECTIONS, 0, false, NULL};
+    struct http_config config = {
+        .listen = http_address(bed->http), .password_file = "", .hosts = ""};
     assert_int_equal(http_check(&config, why), STATUS_IN_USE);
     assert_non_null(strstr(why, http_address(bed->http)));
 }

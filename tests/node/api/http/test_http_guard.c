@@ -9,8 +9,8 @@
 
 #define RIGHT "Basic YW55b25lOnM6ZQ==" /* anyone:s:e */
 
-static const struct http_guard open_guard = {.is_loopback = true,
-                                             .hosts = "Tenure.example,b.example."};
+static const struct http_guard open_guard = {
+    .is_loopback = true, .admits_all_users = true, .hosts = "Tenure.example,b.example."};
 static const struct http_guard closed_guard = {.password = {.len = 3, .bytes = "s:e"}, .hosts = ""};
 
 static enum guard_verdict judge(const struct http_guard *guard, const char *host, const char *given)
@@ -42,7 +42,7 @@ UNIT(test_http_guard__other_names_are_refused_even_with_the_password)
 
 UNIT(test_http_guard__beyond_loopback_nobody_passes_unless_a_password_is_set)
 {
-    const struct http_guard guard = {.hosts = ""};
+    const struct http_guard guard = {.admits_all_users = true, .hosts = ""};
     assert_int_equal(judge(&guard, "127.0.0.1", ""), GUARD_VERDICT_NO_PASSWORD_SET);
     assert_int_equal(judge(&guard, "127.0.0.1", "Basic Og=="), GUARD_VERDICT_NO_PASSWORD_SET);
 }
