@@ -278,7 +278,7 @@ void child_signal_group(const struct child *child, int number)
 
 static void resume(struct child *child)
 {
-    if (child->reads) {
+    if (child->reads && !child->ended) {
         (void)terminal_lend(&child->terminal, child->pid);
     }
     child_signal_group(child, SIGCONT);
@@ -336,6 +336,14 @@ static void note_stop(struct child *child, int signal_number)
             child_signal_group(child, SIGHUP); /* as the kernel does to a group like that */
         }
         resume(child);
+    }
+}
+
+void child_suspend(struct child *child)
+{
+    child_signal_group(child, SIGTSTP);
+    if (child->ended) { /* otherwise child_reap() sees the command stop */
+        note_stop(child, SIGTSTP);
     }
 }
 

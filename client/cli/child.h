@@ -83,6 +83,10 @@ bool child_group_runs(const struct child *child);
 void child_signal(const struct child *child, int number);
 void child_signal_group(const struct child *child, int number);
 
+/* Passes SIGTSTP on. At a terminal this process stops too, once the command has stopped or ended.
+ */
+void child_suspend(struct child *child);
+
 /* Reads the next signal that the caller should pass on. Returns false if none is pending. */
 bool child_next_signal(struct child *child, struct child_signal *out_signal);
 

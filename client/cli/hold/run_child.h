@@ -1,9 +1,10 @@
 /* Runs a command for as long as a lease lasts.
  *
- * The command gets its own process group, and the terminal if this process had it. It is sent
- * SIGTERM shortly before the lease would expire, and its group and its strays (strays.h) are killed
- * when the lease has ended. A watchdog process (watchdog.h) does that even if this process cannot.
- * Signals sent to this process are passed on to the command. */
+ * The job is the command and its descendants, unless they call setsid(). If the command succeeds,
+ * the rest of the job may run on. If it fails or is stopped, the rest is stopped.
+ *
+ * The command gets its own process group, the terminal if this process had it, and the signals that
+ * are sent to this process. A watchdog process (watchdog.h) ends the job with the lease. */
 #ifndef CLIENT_CLI_HOLD_RUN_CHILD_H_
 #define CLIENT_CLI_HOLD_RUN_CHILD_H_
 
@@ -32,13 +33,12 @@ struct run_plan {
  * most 5 s. */
 uint64_t ahead_ns_of(uint64_t ttl_ms);
 
-/* Runs the command and waits until it and its process group have ended, and its strays too if it
- * was stopped. The caller must have called block_passed_signals(). This process gives up its
- * standard input and output to the command.
+/* Runs the command and waits until the whole job has ended. The caller must have called
+ * block_passed_signals(). This process gives up its standard input and output to the command.
  *
  * Returns EXIT_CODE_DONE and sets *out_code to the command's exit code: 128 + N if signal N ended
- * it, and 126 or 127 if it could not be run. Returns EXIT_CODE_LOST if the command was signalled
- * because the lease ended, and EXIT_CODE_INTERNAL if the watchdog could not start or was killed.
+ * it or the wait for the rest, and 126 or 127 if it could not be run. Returns EXIT_CODE_LOST if the
+ * job was signalled because the lease ended, and EXIT_CODE_INTERNAL if the watchdog failed.
  *
  * If SIGINT ended the command, SIGINT is pending for this process on return. If it came from ^C,
  * which reached only the command's group, it is sent to this process's whole group, so that a

@@ -101,26 +101,27 @@ def check_signals(cluster, api):
 
 
 def check_left_behind(cluster, api):
-    """What a command leaves in its group may finish, but not outlive the lease."""
-    for ttl, command, said in (("30s", "(sleep 0.05; echo late) & echo early", "early\nlate\n"),
+    """What a failed command leaves in its group may finish, but not outlive the lease."""
+    for ttl, command, said in (("30s", "(sleep 0.3; echo late) & echo early", "early\nlate\n"),
                                ("600ms", "sleep 1000 & echo $!", None)):
-        code, out, _ = run(cluster, cluster.nodes[0], "k", "--ttl", ttl, "--", "sh", "-c", command)
-        check(code == 0 and said in (out, None), f"{command}: exit {code}, {out!r}")
+        code, out, _ = run(cluster, cluster.nodes[0], "k", "--ttl", ttl, "--", "sh", "-c",
+                           f"{command}; exit 3")
+        check(code == 3 and said in (out, None), f"{command}: exit {code}, {out!r}")
         check(said or not name_of(out.strip()), f"{command}: {out.strip()} lives on")
         check(api.owner_of("k") is None, f"released after {command}")
 
 
 def check_guard(cluster, api):
     """Without its second process neither a command nor what it leaves behind is let go on."""
-    for script, code in ((STUBBORN, 128), ("sleep 1000 & echo ready", 0)):
+    for script, stays in ((STUBBORN, True), ("sleep 1000 & echo ready", False)):
         with Held(cluster, cluster.nodes[0], "k", "--", "sh", "-c", script) as held:
             check(held.line() == "ready", "it runs")
-            wait_until(lambda: code or "sh" not in map(name_of, held.children()), "it has ended")
+            wait_until(lambda: stays or "sh" not in map(name_of, held.children()), "it has ended")
             guard = held.guard()
             with open(f"/proc/{guard}/cmdline", "rb") as line:
                 check(b"hold" not in line.read(), "who kills `hold` by its arguments spares it")
             os.kill(guard, signal.SIGKILL)
-            check(held.process.wait(timeout=20) == code and held.line() == "",
+            check(held.process.wait(timeout=20) == 128 and held.line() == "",
                   f"guard killed: exit {held.process.returncode}")
             check(api.owner_of("k") is None, "released after the guard was killed")
 

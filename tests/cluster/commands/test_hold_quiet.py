@@ -62,8 +62,8 @@ def case_quiet_hold_reports_failures():
 
         expect(hold("k", "--", "/no/such/program"), 127, r"\Atenure: cannot run")
         expect(hold("k", "--json", "--", "true"), 122, "--json is not possible")
-        expect(hold("k", "--ttl", "6s", "--", "sh", "-c", "sleep 1000 >/dev/null 2>&1 &"), 0,
-               r"\Atenure: the command has exited, so the processes that it left were killed")
+        expect(hold("k", "--ttl", "6s", "--", "sh", "-c", "sleep 1000 >/dev/null 2>&1 & false"), 1,
+               r"\Atenure: the command has failed or was stopped, so the processes that it left")
         expect(cluster.cli(node, "access", "quota", "small", "--leases", "1"), 0, "")
         cluster.cli(node, "claim", "other", "--namespace", "small")
         expect(hold("k", "--namespace", "small", "--wait", "0s", "--", "true"), 123,

@@ -69,8 +69,8 @@ def case_strays_end_after_signal(script: str) -> None:
         check_next_holder_is_alone(cluster, pid)
 
 
-@pytest.mark.parametrize("code", [124, 143])
-def case_strays_end_after_exit_for_a_signal(code: int) -> None:
+@pytest.mark.parametrize("code", [1, 124, 143])
+def case_strays_end_after_failure(code: int) -> None:
     """The signal has bypassed `hold`, as from a `timeout` around the script."""
     with Cluster(1) as cluster, \
             hold(cluster, f"trap 'exit {code}' TERM; timeout 100 {SLEEPER} & wait") as held, \
@@ -132,15 +132,6 @@ def case_own_session_survives_stop() -> None:
             process_of(held.line()) as pid:
         held.process.terminate()
         check(held.process.wait(20) == 143 and name_of(pid), "a process under setsid was ended")
-
-
-@pytest.mark.parametrize("rest", ["", "sleep 100 &"])
-def case_stray_survives_own_end(rest: str) -> None:
-    """The script has left it on purpose, even if a process in the script's group must be killed."""
-    script = f"timeout 100 {SLEEPER} & {rest} read -r _"
-    with Cluster(1) as cluster, hold(cluster, script) as held, process_of(held.line()) as pid:
-        held.process.stdin.close()
-        check(held.process.wait(20) == 1 and name_of(pid), "the script's background job was ended")
 
 
 def case_earlier_child_survives_stop() -> None:

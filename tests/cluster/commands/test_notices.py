@@ -21,9 +21,9 @@ def case_background_job(verb):
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
         code, out, err = run(cluster, node, "k", "--ttl", "6s", "--", "sh", "-c",
-                             "nohup sleep 1000 >/dev/null 2>&1 & echo $!", verb=verb)
-        check(code == 0 and not name_of(out.strip()), f"exit {code}, or the job lives on")
-        check(len(err.splitlines()) == 2 and "`setsid`" in err, f"it said: {err}")
+                             "nohup sleep 1000 >/dev/null 2>&1 & echo $!; false", verb=verb)
+        check(code == 1 and not name_of(out.strip()), f"exit {code}, or the job lives on")
+        check(len(err.splitlines()) == 2 and "were killed" in err, f"it said: {err}")
 
         # The script ends only once its job has left the group.
         script = "echo $(setsid sh -c 'echo $$; exec sleep 1000 >/dev/null' 2>/dev/null &)"
