@@ -22,6 +22,8 @@ struct writer {
     char id[ID_LEN_MAX];
 };
 
+static size_t slot_of(const int32_t *pids, size_t count, int32_t pid);
+static void move_to_front(int32_t *pids, size_t slot, int32_t pid);
 static struct writer *find_or_create(struct shared_owners *owners, struct slice id);
 static void forget_oldest(struct shared_owners *owners);
 
@@ -29,6 +31,7 @@ void shared_owners_init(struct shared_owners *owners)
 {
     tree_init(&owners->all);
     list_init(&owners->recent);
+    memset(owners->lockers, 0, sizeof owners->lockers);
 }
 
 void shared_owners_deinit(struct shared_owners *owners)
@@ -45,6 +48,11 @@ void shared_owners_see(struct shared_owners *owners, struct slice ns, struct sli
     if (pid == 0) {
         return;
     }
+    size_t slot = slot_of(owners->lockers, SHARED_OWNERS_LOCKERS_MAX, pid);
+    if (owners->lockers[slot] == pid || slice_equal(ns, slice_text("tenure.hold"))) {
+        move_to_front(owners->lockers, slot, pid);
+        return;
+    }
     char id[ID_LEN_MAX];
     memcpy(id, owner.base, owner.len);
     id[owner.len] = '\0';
@@ -53,15 +61,11 @@ void shared_owners_see(struct shared_owners *owners, struct slice ns, struct sli
     list_remove(&writer->link);
     list_append(&owners->recent, &writer->link);
 
-    size_t idx = 0;
-    while (idx + 1 < SHARED_OWNERS_PIDS_MAX && writer->pids[idx] != pid) {
-        idx++;
-    }
-    if (idx > 0 && writer->pids[idx] == pid) {
+    slot = slot_of(writer->pids, SHARED_OWNERS_PIDS_MAX, pid);
+    if (slot > 0 && writer->pids[slot] == pid) {
         writer->shared_until_ns = now_ns + SHARED_OWNERS_WINDOW_NS;
     }
-    memmove(writer->pids + 1, writer->pids, idx * sizeof pid);
-    writer->pids[0] = pid;
+    move_to_front(writer->pids, slot, pid);
 }
 
 unsigned shared_owners_count(const struct shared_owners *owners, uint64_t now_ns,
@@ -80,6 +84,22 @@ unsigned shared_owners_count(const struct shared_owners *owners, uint64_t now_ns
         }
     }
     return count;
+}
+
+/* Returns the slot that has `pid`, or else the first unused one, or else the last. */
+static size_t slot_of(const int32_t *pids, size_t count, int32_t pid)
+{
+    size_t slot = 0;
+    while (slot + 1 < count && pids[slot] != pid && pids[slot] != 0) {
+        slot++;
+    }
+    return slot;
+}
+
+static void move_to_front(int32_t *pids, size_t slot, int32_t pid)
+{
+    memmove(pids + 1, pids, slot * sizeof pid);
+    pids[0] = pid;
 }
 
 static struct writer *find_or_create(struct shared_owners *owners, struct slice id)

@@ -7,7 +7,11 @@
  * Processes that use a name one after the other are normal: a restart, or a script that runs the
  * CLI. An owner is *shared* once a process writes again after another process has written, which
  * proves that both were alive at the same time. The result is only reported to operators and
- * affects no decision. Pure; times are monotonic nanoseconds. */
+ * affects no decision.
+ *
+ * A process that has written in the namespace `tenure.hold` takes turns with its namesakes by a
+ * lock there, as a nested `tenure hold` does. Its writes do not count. Pure; times are monotonic
+ * nanoseconds. */
 #ifndef NODE_API_NATIVE_SHARED_OWNERS_H_
 #define NODE_API_NATIVE_SHARED_OWNERS_H_
 
@@ -21,6 +25,8 @@
 
 #define SHARED_OWNERS_PIDS_MAX 32u /* most recent process ids remembered for each owner */
 
+#define SHARED_OWNERS_LOCKERS_MAX 256u /* most recent processes remembered as taking turns */
+
 /* How long an owner name is still reported as used by several processes, after their writes last
  * alternated. */
 #define SHARED_OWNERS_WINDOW_NS (600u * NS_PER_S)
@@ -28,6 +34,7 @@
 struct shared_owners {
     struct tree all;    /* the tracked owners, keyed by owner name and namespace */
     struct list recent; /* the tracked owners in the order of their last write, oldest first */
+    int32_t lockers[SHARED_OWNERS_LOCKERS_MAX]; /* most recent first; 0 in unused slots */
 };
 
 void shared_owners_init(struct shared_owners *owners);
