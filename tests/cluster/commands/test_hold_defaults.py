@@ -8,8 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import Cluster, check
+from harness import Cluster, check, wait_until
 from held_commands import Queues, leave, run
+from node_reports import findings
 
 
 @contextlib.contextmanager
@@ -100,9 +101,38 @@ def case_refused_claim_under_hold_changes_nothing() -> None:
         check(len(granted) == 1 and f" token={lease['token']} " in granted[0], (lines, lease))
 
 
-def case_claim_under_hold_beside_a_sibling_without_the_lock() -> None:
-    """The `take` stands for any sibling that gets the key between the claim's read and its write,
-    such as a claim of several keys."""
+@pytest.mark.parametrize("verb", ["claim", "acquire"])
+def case_refused_claim_under_hold_shortens_nothing(verb: str) -> None:
+    """A claim of two keys gets one of them between a sibling's read and its write."""
+    with one_node() as queues, queues.node.api() as api:
+        api.result("claim", key="a", owner="other", ttl_ms=60_000)
+        script = (f'"$0" {verb} a --ttl 200ms --wait 2s & read -r _; '
+                  '"$0" claim a b --ttl 1h >/dev/null; echo claimed; wait')
+        held = queues.start("outer", "--", "sh", "-c", script, queues.cluster.program("tenure"))
+        wait_until(lambda: "waits " in queues.cli("describe", "a", "--why")[1], "the first waits")
+        held.process.stdin.write("\n")
+        held.process.stdin.flush()
+        check(held.line() == "claimed", "the second claim did not end")
+        # `a` passes to the second claim in one step, as if that had won a race for it.
+        winner = api.owner_of("b")
+        identity = {"identity": winner["identity"]} if "identity" in winner else {}
+        won = api.take("a", owner=winner["owner"], ttl_ms=3_600_000, **identity)
+        said = held.line()
+        check(said.startswith("a HELD "), f"the loser said {said}")
+        lease = api.owner_of("a")
+        check(lease and lease["token"] == won["token"], f"the loser has changed {won} to {lease}")
+
+
+def case_nested_holds_are_no_shared_owner() -> None:
+    with one_node() as queues:
+        lines = script_under(queues, "for key in a a b; do "
+                             "t hold $key -- sh -c 'sleep 0.2; echo ran' & done; wait")
+        check(lines == ["ran"] * 3, lines)
+        check("owner_shared" not in findings(queues.cluster, queues.node), "doctor has a note")
+
+
+def case_claim_under_hold_beside_a_sibling_without_identity() -> None:
+    """A `take` gets the key between the claim's read and its write."""
     with one_node() as queues:
         lines = script_under(queues, """
             t claim k --owner other --ttl 1h >/dev/null
