@@ -1,13 +1,13 @@
 /* Errors are left for the command itself to meet and report. It needs no right to the name lock. */
 #include "client/cli/hold/namesake_wait.h"
 
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "client/cli/hold/acquire_lock.h"
+#include "client/cli/interrupt.h"
 
-#define POLL_MS 100u
+#define POLL_MS 100
 
 struct holder {
     uint64_t token; /* 0 if the key is free or cannot be read */
@@ -15,6 +15,7 @@ struct holder {
     bool is_unknown; /* true if the key cannot be read */
 };
 
+static void release_lock(void *ctx);
 static void shorten_wait(struct options *options, uint64_t spent_ms);
 static bool await_namesake(const struct cli *cli, uint64_t began_ns, uint64_t wait_ms);
 static struct holder read_holder(const struct cli *cli);
@@ -29,21 +30,26 @@ enum exit_code run_after_namesakes(struct cli *cli, enum exit_code (*command)(st
     }
     uint64_t began_ns = tenure_now_ns();
     struct holder holder = read_holder(cli);
+    if (holder.token == 0 || holder.is_namesake) {
+        shorten_wait(options, (tenure_now_ns() - began_ns) / NS_PER_MS);
+        return command(cli);
+    }
     struct acquire_lock *lock = NULL;
-    if (holder.token != 0 && !holder.is_namesake) {
-        lock = acquire_lock_create(options, options->args[0], tenure_client_owner(cli->client), -1);
-        if (lock == NULL) {
-            complain("INTERNAL: out of memory or file descriptors; check `ulimit -n`", NULL);
-            return EXIT_CODE_INTERNAL;
-        }
+    int signal_fd = interrupt_defer(release_lock, &lock);
+    lock = acquire_lock_create(cli, options->args[0], signal_fd);
+    if (lock == NULL) {
+        interrupt_resume();
+        complain("INTERNAL: out of memory or file descriptors; check `ulimit -n`", NULL);
+        return EXIT_CODE_INTERNAL;
     }
     bool is_clear = true;
-    if (lock != NULL && acquire_lock_share(lock, 0) == SHARE_BLOCKED) {
+    if (acquire_lock_share(lock, 0) == LOCK_BLOCKED) {
         uint64_t wait_ms = options->has_deadline ? min_u64(options->wait_ms, options->deadline_ms)
                                                  : options->wait_ms;
         (void)acquire_lock_share(lock, wait_ms);
         is_clear = await_namesake(cli, began_ns, wait_ms);
     }
+    interrupt_sleep(0);
     shorten_wait(options, (tenure_now_ns() - began_ns) / NS_PER_MS);
     enum exit_code code = EXIT_CODE_REFUSED;
     if (is_clear) {
@@ -52,8 +58,15 @@ enum exit_code run_after_namesakes(struct cli *cli, enum exit_code (*command)(st
         complain("REFUSED: another process holds the key under the same owner name",
                  options->args[0]);
     }
-    acquire_lock_destroy(lock);
+    (void)fflush(stdout); /* a signal that comes now must not hide a grant */
+    interrupt_resume();
     return code;
+}
+
+static void release_lock(void *ctx)
+{
+    struct acquire_lock **lock = ctx;
+    acquire_lock_destroy(*lock);
 }
 
 static void shorten_wait(struct options *options, uint64_t spent_ms)
@@ -78,7 +91,7 @@ static bool await_namesake(const struct cli *cli, uint64_t began_ns, uint64_t wa
         if ((tenure_now_ns() - began_ns) / NS_PER_MS >= wait_ms) {
             return false;
         }
-        (void)poll(NULL, 0, POLL_MS);
+        interrupt_sleep(POLL_MS);
     }
 }
 

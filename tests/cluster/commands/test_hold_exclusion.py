@@ -1,5 +1,6 @@
 """Commands under `hold` and `teardown` never run beside another holder, whatever their owner is."""
 import contextlib
+import hashlib
 import os
 import select
 import signal
@@ -72,13 +73,19 @@ def check_released_together(cluster):
         check(codes == [0] * JOBS, f"under one --owner: exit codes {codes}")
 
 
+def name_lock(key, owner):
+    """Returns the key of the lock that holds of every release take for this key and owner."""
+    parts = (len(part).to_bytes(8, "big") + part.encode() for part in ("default", key, owner))
+    return hashlib.sha256(b"".join(parts)).hexdigest()[:32]
+
+
 def check_ordinary_lease(cluster):
     """The lock leaves no trace on the key, and is gone while the command runs."""
     node = cluster.nodes[0]
     with node.api() as api, Held(cluster, node, "plain", "--owner", "ci", "--", "sh", "-c",
                                  WAITING) as held:
         check(held.line() == "ready", "it runs")
-        check(api.owner_of("plain", ns="tenure.hold") is None, "the lock is released")
+        check(api.owner_of(name_lock("plain", "ci"), ns="tenure.hold") is None, "the lock is left")
         taken = api.take("plain", owner="peer", ttl_ms=1000, identity=b"any")
         check(taken["outcome"] == "GRANTED", f"a take with an identity: {taken}")
 
@@ -87,7 +94,8 @@ def check_dead_locker(cluster):
     """The key is not claimed while another process has the lock, but once that has expired."""
     node = cluster.nodes[0]
     with node.api() as api:
-        locked = api.result("claim", key="locked", ns="tenure.hold", owner="dead", ttl_ms=500)
+        locked = api.result("claim", key=name_lock("locked", "ci"), ns="tenure.hold", owner="dead",
+                            ttl_ms=500)
         with Held(cluster, node, "locked", "--owner", "ci", "--wait", "0s", "--", "sh", "-c",
                   WAITING) as held:
             check(held.line() == "ready", "it runs")

@@ -221,6 +221,32 @@ def case_claim_beside_namesake():
             finish_hold(held)
 
 
+@pytest.mark.parametrize("verb", ["claim", "acquire"])
+def case_interrupted_claim_frees_name_lock(verb):
+    with one_node() as queues:
+        queues.cli("claim", "k", "--owner", "holder")
+        claim = queues.start("k", "--owner", "same", "--wait", "20s", verb=verb)
+        wait_until(lambda: "same" in queues.cli("describe", "k", "--why")[1], "it waits")
+        check(name_locks(queues), "it has no name lock")
+        claim.process.send_signal(signal.SIGTERM)
+        check(claim.process.wait(20) == -signal.SIGTERM, f"exit {claim.process.returncode}")
+        check(not name_locks(queues), "its name lock is left")
+        check(not claim.process.stderr.read(), "it reported the interruption as an error")
+
+
+def case_hold_beside_library_namesake():
+    """A waiter without the name lock is granted the key first, for longer than the hold's TTL."""
+    with one_node() as queues, queues.node.api() as api, ThreadPoolExecutor(1) as thread:
+        holder = queues.enter("k")
+        claim = thread.submit(api.claim, "k", owner="same", ttl_ms=60_000, wait_ms=4000)
+        wait_until(lambda: "same" in queues.cli("describe", "k", "--why")[1], "the claim waits")
+        held = queues.queue("k", "--owner", "same", "--ttl", "1s", command=("--", "echo", "ran"))
+        leave(holder)
+        check(claim.result()["outcome"] == "GRANTED", claim.result())
+        said = held.process.communicate(timeout=20)
+        check((held.process.returncode, said[0]) == (121, ""), f"it ran beside the claim: {said}")
+
+
 def case_try_beside_paused_namesake():
     """A try leaves a free key alone if the node would grant its lease to a paused namesake too."""
     with one_node() as queues:
