@@ -66,7 +66,8 @@ _tenure_words()
         'cluster set') echo ;;
         'cluster rotate-keys') echo ;;
         'cluster rotate-authority') echo --new-root ;;
-        'cluster recover') echo --data=DIR --token-floor= --dry-run --force --yes-i-know ;;
+        'cluster recover') echo --data=DIR --token-floor= --wait-for-holders= --dry-run --force \
+            --yes-i-know ;;
         'cluster dev') echo --dir=DIR --no-tls --redis --api --remote= \
             --stop ;;
         'access' | 'help access') echo grant revoke bind unbind token \
@@ -84,7 +85,7 @@ _tenure_words()
         'snapshot' | 'help snapshot') echo save inspect restore ;;
         'snapshot save') echo FILE ;;
         'snapshot inspect') echo FILE ;;
-        'snapshot restore') echo FILE --data=DIR --token-floor= --keep-access-tokens ;;
+        'snapshot restore') echo FILE --data=DIR --token-floor= --wait-for-holders= --keep-access-tokens ;;
         # END generated
         *) return 1 ;;
     esac

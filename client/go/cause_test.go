@@ -39,12 +39,12 @@ func TestOutageCauseFromTheNode(t *testing.T) {
 	lock(t, c, "purged", long) // The next holder is no taker.
 	wantError(t, l.Unlock(), tenure.ErrLost, "(cause: purged)")
 
-	l = lock(t, c, "restored", long)
 	saved, data := t.TempDir()+"/saved", string(n)+"/1/data"
 	n.run(t, "snapshot", "save", saved)
+	l = lock(t, c, "restored", long)
 	must(t, n.stop())
 	must(t, os.RemoveAll(data))
-	n.run(t, "snapshot", "restore", saved, "--data", data)
+	n.run(t, "snapshot", "restore", saved, "--wait-for-holders=0s", "--data", data)
 	must(t, n.start())
 	_, err := c.Holder(background, "restored") // connects again
 	must(t, err)

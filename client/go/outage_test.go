@@ -255,7 +255,7 @@ func TestOutageThatEndsInARestore(t *testing.T) {
 	old := lock(t, c, "key", hour)
 	data := string(n) + "/1/data"
 	must(t, errors.Join(n.stop(), os.RemoveAll(data)))
-	must(t, exec.Command("tenure", "snapshot", "restore", snapshot, "--keep-access-tokens", "--data", data).Run())
+	must(t, exec.Command("tenure", "snapshot", "restore", snapshot, "--wait-for-holders=0s", "--keep-access-tokens", "--data", data).Run())
 	must(t, n.start())
 	oldText, _ := os.ReadFile(path)
 	newText, _ := os.ReadFile(n.token(t))

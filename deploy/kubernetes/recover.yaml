@@ -1,5 +1,6 @@
 # Makes the voter whose volume has survived a cluster of its own, with its leases and tokens. Put its
-# pod's name in the place of SURVIVOR. All voters must be stopped: see docs/kubernetes.md.
+# pod's name in the place of SURVIVOR, and the longest TTL of your programs in the place of WAIT.
+# All voters must be stopped: see docs/kubernetes.md.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -26,7 +27,7 @@ spec:
           image: tenure:0.15.0
           resources: # add limits if a quota requires them
             requests: {cpu: 100m, memory: 128Mi}
-          command: [tenure, cluster, recover, --data=/var/lib/tenure/node, --yes-i-know]
+          command: [tenure, cluster, recover, --data=/var/lib/tenure/node, --yes-i-know, --wait-for-holders=WAIT]
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

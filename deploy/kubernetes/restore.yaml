@@ -1,5 +1,6 @@
 # Makes the first voter's volume from a snapshot of backup.yaml. The voters must be stopped and
 # their claims deleted: see docs/kubernetes.md. If a volume has survived, use recover.yaml instead.
+# Put the longest TTL of your programs in the place of WAIT.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -48,7 +49,8 @@ spec:
                   exit 1
               fi
               mkdir -p -m 700 /var/lib/tenure/node
-              tenure snapshot restore "${SNAPSHOT:-$(ls *.snap | tail -n 1)}" --data /var/lib/tenure/node
+              tenure snapshot restore "${SNAPSHOT:-$(ls *.snap | tail -n 1)}" --data /var/lib/tenure/node \
+                  --wait-for-holders=WAIT
           env:
             - {name: SNAPSHOT, value: ""} # a file's name from the backup's log; empty for the newest
           securityContext:

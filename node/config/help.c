@@ -32,8 +32,11 @@ static const struct style roff = {{".SH ", "\n"},     ".PP\n", {".TP\n.B ", "\n"
 static const char synopsis[] =
     "  tenured [--config FILE] [OPTION]...\n"
     "  tenured --inspect PATH [--json]\n"
-    "  tenured --recover DIR --dry-run|--yes-i-know [--force] [--token-floor N] [--json]\n"
-    "  tenured --restore FILE [--data DIR] [--token-floor N] [--keep-access-tokens] [--json]\n";
+    "  tenured --recover DIR --dry-run [--json]\n"
+    "  tenured --recover DIR --yes-i-know --wait-for-holders DURATION [--force]\n"
+    "          [--token-floor N] [--json]\n"
+    "  tenured --restore FILE --wait-for-holders DURATION [--data DIR]\n"
+    "          [--token-floor N] [--keep-access-tokens] [--json]\n";
 
 static const char description[] =
     "Runs one node of a Tenure cluster. The node replicates the lease table with the other nodes "
@@ -66,8 +69,11 @@ static const struct item offline_options[] = {
                       "that the quorum is really lost and that the table does not differ. Same as "
                       "`tenure cluster recover`."},
     {"--restore FILE", "Bootstrap a new cluster from a snapshot, in an empty data directory. Stop "
-                       "every node of the old cluster before you start it. Same "
+                       "every node of the old cluster first. Same "
                        "as `tenure snapshot restore`."},
+    {"--wait-for-holders DURATION",
+     "Wait this long before a recovery or restore, for holders that the data lacks. Give the "
+     "longest TTL that your programs use, or 0s if they have all stopped."},
     {"--token-floor N", "Issue fencing tokens above N after a recovery or restore. By default the "
                         "floor comes from the wall clock."},
     {"--keep-access-tokens", "Keep the access tokens of a restored snapshot. By default they are "

@@ -748,12 +748,9 @@ class Model:
         self.origins.clear()  # numbers of the cluster that was
         self.invites.clear()
         self.bury_all()
-        for lease in sorted(self.leases.values(), key=lambda lease: (lease.where[0], lease.token)):
-            if lease.state == OWN:
-                self.bury(lease, "restored", self.clock)
-            else:
-                lease.expiry = self.clock + lease.ttl
-                lease.written = (self.index, self.place)
+        for lease in self.leases.values():
+            lease.expiry = self.clock + lease.ttl
+            lease.written = (self.index, self.place)
         self.restart_versions()
         return self.head("OK", "restore")
 

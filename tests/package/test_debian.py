@@ -210,7 +210,8 @@ def check_restore(machine):
     machine.wait_for("cd; tenure snapshot save tenure.snap")
     machine.sh(f"""cd
         systemctl stop tenured; mv /var/lib/tenure /var/lib/tenure.old
-        install -d -o tenure -g tenure -m 700 /var/lib/tenure; tenure snapshot restore tenure.snap
+        install -d -o tenure -g tenure -m 700 /var/lib/tenure
+        tenure snapshot restore tenure.snap --wait-for-holders 0s
         sed -i 's/^join_file/# join_file/' {CONFIG}; systemctl start tenured""")
     machine.wait_for("tenure renew box --owner gateway --ttl 1h --reestablish")
 

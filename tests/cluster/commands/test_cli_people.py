@@ -210,10 +210,11 @@ def case_cli_restore():
         check(cluster.cli(node, "snapshot", "save", saved)[2] == "", "no progress into a pipe")
         expect(at_terminal(cluster, node, "snapshot", "save", saved), 0,
                r"snapshot: +\d\d% of .*snapshot: 100% of [\d.]+ MiB\n")
-        expect(at_terminal(cluster, node, "snapshot", "restore", saved, "--data", saved + "1"), 0,
-               r"(?s)Restoring .*ended by the restore: 2500\. Teardown markers kept: 1\.")
+        expect(at_terminal(cluster, node, "snapshot", "restore", saved, "--wait-for-holders=0s",
+                           "--data", saved + "1"), 0,
+               r"(?s)Restoring .*Leases kept, each for a full TTL: 2501\.")
         missing = os.path.join(cluster.folder, "missing", "file")
         for words in (("save", missing), ("inspect", missing),
-                      ("restore", saved, "--data", missing)):
+                      ("restore", saved, "--wait-for-holders=0s", "--data", missing)):
             said = cluster.cli_json(node, "snapshot", *words)[1]
             check(said["error"]["code"] == "INVALID", f"{words}: {said}")

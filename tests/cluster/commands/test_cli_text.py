@@ -95,7 +95,8 @@ def case_cli_large_tokens():
         cluster.cli(node, "snapshot", "save", path)
         found = exactly(cluster.cli(node, "snapshot", "inspect", path, "--json")[1])
         check(found["token"] == str(true[-1]), f"snapshot inspect: {found}")
-        found = exactly(cluster.cli(node, "snapshot", "restore", path, "--data", path + ".data",
+        found = exactly(cluster.cli(node, "snapshot", "restore", path, "--wait-for-holders=0s",
+                                    "--data", path + ".data",
                                     "--token-floor", str(2 ** 62), "--json")[1])
         check(isinstance(found["token"], str) and int(found["token"]) >= 2 ** 62, f"{found}")
 
@@ -141,10 +142,12 @@ def case_snapshot_targets():
         check_standard_output(files)
         with_devices = check_devices(files)
         content = files.run("save", "-").stdout
-        found = json.loads(files.run("restore", "-", "--data", "new", "--json",
+        found = json.loads(files.run("restore", "-", "--wait-for-holders=0s", "--data", "new",
+                                     "--json",
                                      input=content).stdout)
         check(os.path.exists(files.path("new/identity")), f"restored from a pipe: {found}")
-        files.run("restore", "-", "--data", "cut", input=content[:-1], code=3)
+        files.run("restore", "-", "--wait-for-holders=0s", "--data", "cut", input=content[:-1],
+                  code=3)
         left = [name for name in os.listdir(files.folder) if name in ("-", "cut") or "." in name]
         check(not left, f"left behind: {left}")
     return None if with_devices else "without devices, which only root can make"

@@ -45,7 +45,8 @@ def expect_all_works(refused):
         with node.api() as api:
             token = api.take("last", owner="a", ttl_ms=600000)["token"]
         node.kill()
-        run_tenure(cluster, node, "cluster", "recover", "--data", node.data, "--yes-i-know")
+        run_tenure(cluster, node, "cluster", "recover", "--data", node.data, "--yes-i-know",
+                   "--wait-for-holders=0s")
         cluster.restart(node)
         with node.api() as api:
             check(api.owner_of("last")["token"] == token, f"{refused}: the last grant is kept")

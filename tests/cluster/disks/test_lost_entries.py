@@ -299,7 +299,8 @@ def play_rollback_of_two(cluster, restarts, later_grants, again=False):
 
     for node in others:
         node.kill()
-    code, out, err = cluster.cli(sound, "cluster", "recover", "--yes-i-know", "--data", sound.data)
+    code, out, err = cluster.cli(sound, "cluster", "recover", "--yes-i-know",
+                                 "--wait-for-holders=0s", "--data", sound.data)
     check(code == 0, f"recover: exit {code}: {out}{err}")
     cluster.restart(sound)
     expect_all(sound, tokens)

@@ -291,7 +291,8 @@ def case_unread_file_skips_no_refusal():
         traps = {"LD_PRELOAD": cluster.preload("disk_trap.so"), "TRAP_FOLDER": node.data,
                  "TRAP_FAULT": "fail/read@1", "TRAP_ONLY": "identity",
                  "ASAN_OPTIONS": "verify_asan_link_order=0"}
-        done = subprocess.run([node.command(None)[0], "--recover", node.data, "--yes-i-know"],
+        done = subprocess.run([node.command(None)[0], "--recover", node.data, "--yes-i-know",
+                               "--wait-for-holders=0s"],
                               env=os.environ | traps, capture_output=True, text=True, check=False)
         check(done.returncode != 0 and "identity: Input/output error" in done.stderr, str(done))
         check(mark.exists(), "the node was recovered")

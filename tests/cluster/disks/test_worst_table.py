@@ -164,7 +164,8 @@ def case_worst_table(rounds):
             command(cluster, first, "snapshot", "save", saved)
         with step("recovery"):
             first.kill()
-            command(cluster, first, "cluster", "recover", "--data", first.data, "--yes-i-know")
+            command(cluster, first, "cluster", "recover", "--data", first.data, "--yes-i-know",
+                    "--wait-for-holders=0s")
             start(cluster, first)
             expect_table(first, rounds, rounds)
         with step("purge"):
@@ -176,7 +177,8 @@ def case_worst_table(rounds):
         with step("restore"):
             first.kill()
             shutil.rmtree(first.data)
-            command(cluster, first, "snapshot", "restore", saved, "--data", first.data)
+            command(cluster, first, "snapshot", "restore", saved, "--wait-for-holders=0s",
+                    "--data", first.data)
             start(cluster, first)
             expect_table(first, 0, rounds)
         peak_mib = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss // 1024

@@ -189,15 +189,16 @@ def case_cause_unreachable(fault):
 
 @pytest.mark.silence
 def case_cause_restored():
-    with Cluster(1) as cluster, holding(cluster, ("hold-limit", *LOCKS), LONG_MS) as holders:
+    with Cluster(1) as cluster:
         node, saved = cluster.nodes[0], f"{cluster.folder}/saved"
         check(cluster.cli(node, "snapshot", "save", saved)[0] == 0, "cannot save")
-        node.kill()
-        shutil.rmtree(node.data)
-        check(cluster.cli(node, "snapshot", "restore", saved, "--data", node.data)[0] == 0,
-              "cannot restore")
-        cluster.restart(node)
-        expect(holders, "restored")
+        with holding(cluster, ("hold-limit", *LOCKS), LONG_MS) as holders:
+            node.kill()
+            shutil.rmtree(node.data)
+            check(cluster.cli(node, "snapshot", "restore", saved, "--wait-for-holders=0s",
+                              "--data", node.data)[0] == 0, "cannot restore")
+            cluster.restart(node)
+            expect(holders, "restored")
 
 
 def case_cause_lookups_are_limited():

@@ -313,7 +313,8 @@ def case_recovery_removes_the_mark():
             _, found = cluster.cli_json(node, "cluster", "recover", "--dry-run", "--data",
                                         node.data)
             check(found.get("state_differs", False) == (node is wrong), f"the dry run: {found}")
-        check(recover(cluster, wrong, "--yes-i-know", "--force")[0] == 0, "it is not recovered")
+        check(recover(cluster, wrong, "--yes-i-know", "--wait-for-holders=0s", "--force")[0] == 0,
+              "it is not recovered")
         cluster.restart(wrong)
 
 
@@ -330,12 +331,14 @@ def case_recovery_refuses_a_marked_node(name):
         for node in cluster.nodes:
             node.kill()
         open(mark(marked, name), "x", encoding="ascii").close()
-        code, said = recover(cluster, marked, "--yes-i-know")
+        code, said = recover(cluster, marked, "--yes-i-know", "--wait-for-holders=0s")
         check(code == 3 and "table differs" in said and "--force" in said, f"exit {code}: {said}")
         _, said = recover(cluster, marked, "--dry-run")
         for words in ("generation: 1\n", "would_refuse: this node's table differs", "Leave out"):
             check(words in said, f"the dry run lacks {words!r}: {said}")
         check("would_refuse" not in recover(cluster, sound, "--dry-run")[1], "the control")
-        check(recover(cluster, sound, "--yes-i-know")[0] == 0, "the control is refused")
-        check(recover(cluster, marked, "--yes-i-know", "--force")[0] == 0, "--force is refused")
+        check(recover(cluster, sound, "--yes-i-know", "--wait-for-holders=0s")[0] == 0,
+              "the control is refused")
+        check(recover(cluster, marked, "--yes-i-know", "--wait-for-holders=0s", "--force")[0] == 0,
+              "--force is refused")
         cluster.restart(marked)

@@ -49,7 +49,7 @@ def case_formation():
         expect_waiting(cluster, first, third.address, "no leader")
         check(third.stop() == 0, "the survivor stops")
         code, out, err = cluster.cli(third, "cluster", "recover", "--data", third.data,
-                                     "--yes-i-know", "--force")
+                                     "--yes-i-know", "--wait-for-holders=0s", "--force")
         check(code == 0, f"cluster recover: exit {code}: {out}{err}")
         third.start()
         check(wait_formed(cluster.nodes) == cluster_id, "another cluster")

@@ -39,7 +39,8 @@ def play(cluster, counts):
         node.kill()
     for node, count in recoveries.items():
         for _ in range(count):
-            run_tool(cluster, node, "cluster", "recover", "--data", node.data, "--yes-i-know")
+            run_tool(cluster, node, "cluster", "recover", "--data", node.data, "--yes-i-know",
+                     "--wait-for-holders=0s")
     start_in_drawn_order(cluster.nodes)
 
     def tables():

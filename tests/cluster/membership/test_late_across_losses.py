@@ -46,6 +46,7 @@ def is_held(node):
 
 def recover(cluster, node, *options):
     code, found = cluster.cli_json(node, "cluster", "recover", "--data", node.data, "--yes-i-know",
+                                   "--wait-for-holders=0s",
                                    "--force", *options)
     check(code == 0, f"recover: exit {code}: {found}")
     cluster.restart(node)
@@ -55,7 +56,8 @@ def restore(cluster, node, path):
     node.kill()
     shutil.rmtree(node.data)
     os.mkdir(node.data)
-    code, found = cluster.cli_json(node, "snapshot", "restore", path, "--data", node.data)
+    code, found = cluster.cli_json(node, "snapshot", "restore", path, "--wait-for-holders=0s",
+                                   "--data", node.data)
     check(code == 0, f"restore: exit {code}: {found}")
     cluster.restart(node)
 

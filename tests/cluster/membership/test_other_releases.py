@@ -85,7 +85,8 @@ def case_refused_node_is_recovered():
         others = [node for node in cluster.nodes if node is not old]
         restart_too_old(cluster, old)
         check(old.stop() == 0, "the old node does not stop")
-        recover = ["cluster", "recover", "--data", old.data, "--yes-i-know"]
+        recover = ["cluster", "recover", "--data", old.data, "--yes-i-know",
+                   "--wait-for-holders=0s"]
         code, out, err = cluster.cli(old, *recover)
         check(code == REFUSED and "the quorum is not lost" in err, f"exit {code}: {out}{err}")
         code, out, err = cluster.cli(old, *recover, "--force")

@@ -53,6 +53,7 @@ def look(cluster, node):
 
 def recover(cluster, node, *options):
     code, found = cluster.cli_json(node, "cluster", "recover", "--data", node.data, "--yes-i-know",
+                                   "--wait-for-holders=0s",
                                    *options)
     check(code == 0 and found["recovered"], f"recover: exit {code}: {found}")
     return found
@@ -112,7 +113,8 @@ def expect_superseded(node):
 def refuse_early(cluster, node, running="2 of 3"):
     """Who is merely down is not recovered while the others go on: it would end their table."""
     node.kill()
-    code, _, said = cluster.cli(node, "cluster", "recover", "--data", node.data, "--yes-i-know")
+    code, _, said = cluster.cli(node, "cluster", "recover", "--data", node.data, "--yes-i-know",
+                                "--wait-for-holders=0s")
     check(code == SUPERSEDED and f"{running} voters are running" in said, f"exit {code}: {said}")
     cluster.restart(node)
 
@@ -414,20 +416,21 @@ def case_restored_twice(rounds):
 def restore(cluster, node, path):
     """Into an empty directory; the new cluster's id."""
     empty(node)
-    code, found = cluster.cli_json(node, "snapshot", "restore", path, "--data", node.data)
+    code, found = cluster.cli_json(node, "snapshot", "restore", path, "--wait-for-holders=0s",
+                                   "--data", node.data)
     check(code == 0 and found["generation"] == 1, f"restore: exit {code}: {found}")
     return found["cluster_id"]
 
 
 def expect_restored(node, number, highest):
-    """Owners say again what they have, markers are there, nothing is adopted; the last token."""
+    """Leases and markers are there, and nothing is adopted; the last token."""
     with node.api() as api:
-        lapsed = api.retry(lambda: api.renew(f"own-{number}", owner="a", ttl_ms=TTL_MS))
-        check(lapsed["outcome"] == "LAPSED", f"a restored lease: {lapsed}")
-        adopted = api.claim(f"own-{number}", owner="b", ttl_ms=TTL_MS, adopt=True, grace_ms=60000)
+        kept = api.retry(lambda: api.renew(f"own-{number}", owner="a", ttl_ms=TTL_MS))
+        check(kept["outcome"] == "RENEWED", f"a restored lease: {kept}")
+        adopted = api.claim("unsaved", owner="b", ttl_ms=TTL_MS, adopt=True, grace_ms=60000)
         check(adopted["outcome"] == "GRACE", f"adopted from its live owner: {adopted}")
-        again = api.renew(f"own-{number}", owner="a", ttl_ms=TTL_MS, reestablish=True)
-        check(again["outcome"] == "REESTABLISHED" and again["token"] > highest,
+        again = api.claim(f"own-{number}", owner="a", ttl_ms=TTL_MS)
+        check(again["outcome"] == "GRANTED" and again["token"] > highest,
               f"a token after {highest}: {again}")
         marker = api.owner_of(f"del-{number}")
         check(marker and marker["state"] == "del" and marker["ms_left"] > TTL_MS - 60000,
@@ -448,7 +451,8 @@ def case_recovery_floor():
         ledger = Ledger()
         ledger.grant(node, ["box"])
         node.kill()
-        command = [cluster.program("tenured"), "--recover", node.data, "--yes-i-know"]
+        command = [cluster.program("tenured"), "--recover", node.data, "--yes-i-know",
+                   "--wait-for-holders=0s"]
         for shift_s, words in ((0, "is not above the last token"),
                                (-30 * 365 * 24 * 3600, "earlier than this build's date")):
             clock.set(shift_s)
@@ -484,7 +488,8 @@ def case_recovery_killed(rounds):
         for number in range(rounds):
             shutil.rmtree(survivor.data)
             shutil.copytree(kept, survivor.data)
-            command = [cluster.program("tenured"), "--recover", survivor.data, "--yes-i-know"]
+            command = [cluster.program("tenured"), "--recover", survivor.data, "--yes-i-know",
+                       "--wait-for-holders=0s"]
             with subprocess.Popen(command, stdout=subprocess.DEVNULL,
                                   stderr=subprocess.DEVNULL) as process:
                 try:

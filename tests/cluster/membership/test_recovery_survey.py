@@ -38,7 +38,7 @@ def recover(cluster, node, *options):
 def expect_refused(cluster, node, words):
     cluster.cli(node, "snapshot", "inspect", node.data)  # closes the open segments of the log
     before = files_of(node)
-    code, found = recover(cluster, node, "--yes-i-know")
+    code, found = recover(cluster, node, "--yes-i-know", "--wait-for-holders=0s")
     check(code == REFUSED and words in found["error"]["message"], f"exit {code}: {found}")
     code, found = recover(cluster, node, "--dry-run")
     check(code == 0 and words in found["would_refuse"], f"dry run: exit {code}: {found}")
@@ -47,7 +47,7 @@ def expect_refused(cluster, node, words):
 
 
 def expect_accepted(cluster, node, *options):
-    code, found = recover(cluster, node, "--yes-i-know", *options)
+    code, found = recover(cluster, node, "--yes-i-know", "--wait-for-holders=0s", *options)
     check(code == 0 and found["recovered"], f"exit {code}: {found}")
 
 
@@ -124,7 +124,8 @@ def case_leader_comes():
         leader.kill()
         wait_until(lambda: not other.is_ready(), "no leader")
         asked = log_of(other).count("event=link_up")
-        with subprocess.Popen([cluster.program("tenured"), "--recover", old.data, "--yes-i-know"],
+        with subprocess.Popen([cluster.program("tenured"), "--recover", old.data, "--yes-i-know",
+                               "--wait-for-holders=0s"],
                               stderr=subprocess.PIPE, text=True) as process:
             wait_until(lambda: log_of(other).count("event=link_up") > asked, "the first question")
             leader.start()
@@ -141,7 +142,8 @@ def case_leaderless_and_hung(tls):
         other.kill()
         other.start()
         wait_until(other.status, "the standby runs")
-        code, _, said = cluster.cli(old, "cluster", "recover", "--data", old.data, "--yes-i-know")
+        code, _, said = cluster.cli(old, "cluster", "recover", "--data", old.data, "--yes-i-know",
+                                    "--wait-for-holders=0s")
         check(code == 0 and "did not answer in time: 1." in said, f"exit {code}: {said}")
 
 
@@ -166,7 +168,7 @@ def case_copy_of_running_node():
         shutil.copytree(other.data, old.data, ignore=shutil.ignore_patterns("*.sock"))
         other.resume()
         seen = len(log_of(leader))
-        code, found = recover(cluster, old, "--yes-i-know")
+        code, found = recover(cluster, old, "--yes-i-know", "--wait-for-holders=0s")
         check(code == REFUSED, f"exit {code}: {found}")
         since = log_of(leader)[seen:]
         check(other.is_ready() and "twin" not in since and "link_down" not in since, since)

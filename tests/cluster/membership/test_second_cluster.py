@@ -18,7 +18,7 @@ def case_founder_left_behind():
         empty(third)
         check(survivor.stop() == 0, "the survivor stops")
         code, _, err = cluster.cli(survivor, "cluster", "recover", "--data", survivor.data,
-                                   "--yes-i-know")
+                                   "--yes-i-know", "--wait-for-holders=0s")
         check(code == 0, f"cluster recover: {err}")
         founder.start()
         wait_formed([founder])

@@ -28,7 +28,8 @@ def keep_one_side(cluster, kept, given_up):
     largest = max(inspect(cluster, node)["token"] for node in given_up)
     best = max(kept, key=lambda node: [inspect(cluster, node)[name] for name in ("term", "index")])
     pathlib.Path(best.data, "superseded").unlink(missing_ok=True)
-    code, found = cluster.cli_json(best, "cluster", "recover", "--data", best.data, "--yes-i-know")
+    code, found = cluster.cli_json(best, "cluster", "recover", "--data", best.data, "--yes-i-know",
+                                   "--wait-for-holders=0s")
     check(code == 0 and found["token"] > largest, f"exit {code}: {found}")
     for node in (*kept, *given_up):
         if node is not best:
@@ -72,6 +73,7 @@ def case_restarted_drill_grants_nothing():
         expect_advice(old, "as in a drill")
         expect_held(members[0], "box", token)
         code, _, said = cluster.cli(old, "cluster", "recover", "--data", old.data, "--yes-i-know",
+                                    "--wait-for-holders=0s",
                                     "--force")
         check(code == STOPPED and "remove the file `superseded`" in said, f"exit {code}: {said}")
 
@@ -186,7 +188,8 @@ def case_tokens_rise_after_a_second_cluster_is_given_up():
         token, path = take(kept[0], "box"), f"{cluster.folder}/snapshot"
         check(cluster.cli(kept[0], "snapshot", "save", path)[0] == 0, "a snapshot is saved")
         shutil.rmtree(second.data)
-        check(cluster.cli(second, "snapshot", "restore", path, "--data", second.data)[0] == 0,
+        check(cluster.cli(second, "snapshot", "restore", path, "--wait-for-holders=0s", "--data",
+                          second.data)[0] == 0,
               "it is restored")
         cluster.restart(second)
         stray_token = take(second, "stray")

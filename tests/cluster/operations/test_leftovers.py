@@ -74,7 +74,8 @@ def case_hold_tells_of_a_restore() -> None:
             check(cluster.cli(node, "snapshot", "save", snapshot)[0] == 0, "the snapshot")
             node.stop()
             shutil.rmtree(node.data)
-            subprocess.run([cluster.program("tenure"), "snapshot", "restore", snapshot, "--data",
+            subprocess.run([cluster.program("tenure"), "snapshot", "restore", snapshot,
+                            "--wait-for-holders=0s", "--data",
                             node.data], check=True, capture_output=True)
             cluster.restart(node)
             wait_until(lambda: "REESTABLISHED" in text(), "hold says so")

@@ -208,7 +208,7 @@ def case_manual_keep_one_side():
     with getting_started(3) as reader:
         held = leases(reader, "node1")
         reader.shells["node3#"].run("systemctl stop tenured; tenure cluster recover --yes-i-know "
-                                    "--force; systemctl start tenured")
+                                    "--wait-for-holders 0s --force; systemctl start tenured")
         stray = take("node3", "stray")
         wait_until(lambda: is_stopped("node1") and is_stopped("node2"), "the others stop")
         count = reader.follow("docs/disasters.md", wanted="Keep one side".__eq__)

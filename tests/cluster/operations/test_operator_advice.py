@@ -67,7 +67,8 @@ def case_backup_without_quorum():
         shutil.copy2(max(raft.glob("snapshot-*[0-9]"), key=os.path.getmtime), saved)
         survivor.kill()
         shutil.rmtree(survivor.data)
-        code, _, err = cluster.cli(survivor, "snapshot", "restore", saved, "--data", survivor.data)
+        code, _, err = cluster.cli(survivor, "snapshot", "restore", saved, "--wait-for-holders=0s",
+                                   "--data", survivor.data)
         check(code == 0, f"the copy does not restore: {err}")
         cluster.restart(survivor)
         cluster.wait_ready([survivor])

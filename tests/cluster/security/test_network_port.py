@@ -183,7 +183,8 @@ def case_port_other_cluster():
             check(cluster.cli(node, "snapshot", "save", saved)[0] == 0, "cannot save")
             node.kill()
             shutil.rmtree(node.data)
-            code, _, err = cluster.cli(node, "snapshot", "restore", saved, "--data", node.data,
+            code, _, err = cluster.cli(node, "snapshot", "restore", saved, "--wait-for-holders=0s",
+                                       "--data", node.data,
                                        "--keep-access-tokens")
             check(code == 0, f"restore: {err}")
             cluster.restart(node)

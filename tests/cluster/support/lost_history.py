@@ -108,5 +108,6 @@ def save_snapshot(cluster: Cluster, node: Node) -> str:
 
 def restore(cluster: Cluster, node: Node, path: str) -> None:
     erase(node)
-    run_tool(cluster, node, "snapshot", "restore", path, "--data", node.data)
+    run_tool(cluster, node, "snapshot", "restore", path, "--wait-for-holders=0s", "--data",
+             node.data)
     cluster.restart(node)

@@ -59,7 +59,8 @@ def remove(cluster, node):
 def recover(node):
     """Recovers the directory without asking the members, as on a host without a network."""
     command = [node.cluster.program("tenured"), "--recover", node.data]
-    done = subprocess.run([*command, "--yes-i-know", "--force"], capture_output=True, text=True,
+    done = subprocess.run([*command, "--yes-i-know", "--wait-for-holders=0s", "--force"],
+                          capture_output=True, text=True,
                           timeout=60, check=False)
     check(done.returncode == 0, f"recover: {done}")
 

@@ -57,5 +57,6 @@ def restore_on(cluster, nodes):
     check(code == 0, f"snapshot save: {err}")
     for node in nodes:
         empty(node)
-        code, _, err = cluster.cli(node, "snapshot", "restore", path, "--data", node.data)
+        code, _, err = cluster.cli(node, "snapshot", "restore", path, "--wait-for-holders=0s",
+                                   "--data", node.data)
         check(code == 0, f"snapshot restore: {err}")

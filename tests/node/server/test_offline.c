@@ -19,6 +19,8 @@
 #define WORDS_MAX 12u
 #define TEXT_LEN  4096u
 
+#define NO_WAIT " --wait-for-holders=0s"
+
 struct place {
     char dir[64];
     char snapshot[96];
@@ -166,6 +168,8 @@ UNIT_WITH(test_offline__what_means_nothing_is_refused, set_up, tear_down)
         {"--restore x --token-floor 1x", "must be 0..2^62"},
         {"--restore x --token-floor 4611686018427387905", "must be 0..2^62"},
         {"--restore x --token-floor 18446744073709551617", "must be 0..2^62"},
+        {"--restore x --wait-for-holders 30", "a duration in 0s..24h"},
+        {"--restore x --wait-for-holders 25h", "a duration in 0s..24h"},
         {"--recover x", "--dry-run"}, /* and it is not there to be looked at */
     };
     for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
@@ -196,7 +200,8 @@ UNIT_WITH(test_offline__a_damaged_snapshot_is_refused, set_up, tear_down)
     assert_int_equal(run_on(place, "--inspect %s", place->snapshot), NODE_EXIT_REFUSED);
     expect(place->err, place->snapshot);
     char line[512];
-    (void)snprintf(line, sizeof line, "--restore %s --data %s", place->snapshot, place->data);
+    (void)snprintf(line, sizeof line, "--restore %s" NO_WAIT " --data %s", place->snapshot,
+                   place->data);
     assert_int_equal(run(place, line), NODE_EXIT_REFUSED);
     assert_int_not_equal(access(place->data, F_OK), 0);
     write_file(place->snapshot, slice_from("", 0));
@@ -209,8 +214,8 @@ UNIT_WITH(test_offline__restores_then_recovers, set_up, tear_down)
 {
     struct place *place = *state;
     char line[512];
-    (void)snprintf(line, sizeof line, "--restore %s --data %s --token-floor", place->snapshot,
-                   place->data);
+    (void)snprintf(line, sizeof line, "--restore %s" NO_WAIT " --data %s --token-floor",
+                   place->snapshot, place->data);
     char with_floor[600];
     (void)snprintf(with_floor, sizeof with_floor, "%s 1000", line);
     assert_int_equal(run(place, with_floor), NODE_EXIT_CONFIG); /* it would raise nothing */
@@ -227,7 +232,8 @@ UNIT_WITH(test_offline__restores_then_recovers, set_up, tear_down)
 
     assert_int_equal(run_on(place, "--recover %s", place->data), NODE_EXIT_CONFIG);
     superseded_mark(place->data, SUPERSEDED_OLDER, 7);
-    assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_REFUSED);
+    assert_int_equal(run_on(place, "--recover %s --yes-i-know" NO_WAIT, place->data),
+                     NODE_EXIT_REFUSED);
     expect(place->err, "continues as generation 7 without this node");
     superseded_mark(place->data, SUPERSEDED_TWICE, 1); /* a person has chosen this one */
     assert_int_equal(run_on(place, "--recover %s --dry-run", place->data), NODE_EXIT_STOPPED);
@@ -237,7 +243,7 @@ UNIT_WITH(test_offline__restores_then_recovers, set_up, tear_down)
     expect(place->out, "recovered: no\n");
     /* A recovered cluster has the newer table, and may have seen fewer terms. */
     expect(place->err, "highest generation, then the highest term, then the highest");
-    assert_int_equal(run_on(place, "--json --recover %s --yes-i-know", place->data),
+    assert_int_equal(run_on(place, "--json --recover %s --yes-i-know" NO_WAIT, place->data),
                      NODE_EXIT_STOPPED);
     expect(place->out, "\"generation\": 2, ");
     assert_int_equal(superseded_read(place->data, &generation), SUPERSEDED_NOT);
@@ -257,9 +263,9 @@ static uint64_t token_after(struct place *place, bool is_restore, uint64_t floor
     if (floor != 0) {
         (void)snprintf(option, sizeof option, " --token-floor %llu", (unsigned long long)floor);
     }
-    (void)snprintf(line, sizeof line, "%s%s %s %s%s", is_restore ? "--restore " : "--yes-i-know",
-                   is_restore ? place->snapshot : "", is_restore ? "--data" : "--recover",
-                   place->data, option);
+    (void)snprintf(line, sizeof line, "%s%s %s %s%s" NO_WAIT,
+                   is_restore ? "--restore " : "--yes-i-know", is_restore ? place->snapshot : "",
+                   is_restore ? "--data" : "--recover", place->data, option);
     assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
     expect(place->out, "\ntoken: ");
     return strtoull(strstr(place->out, "\ntoken: ") + strlen("\ntoken: "), NULL, 10);
@@ -279,7 +285,8 @@ UNIT_WITH(test_offline__a_floor_by_hand_gets_a_margin, set_up, tear_down)
     /* Now the state is ahead of the clock, and only the margin is above its lost tokens. */
     assert_true(token_after(place, false, token + 1) > token + MARGIN);
     /* A floor that has been passed is refused. Two restores could otherwise give the same token. */
-    assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_CONFIG);
+    assert_int_equal(run_on(place, "--recover %s --yes-i-know" NO_WAIT, place->data),
+                     NODE_EXIT_CONFIG);
 }
 
 UNIT_WITH(test_offline__the_clock_soon_passes_a_floor_just_ahead, set_up, tear_down)
@@ -306,12 +313,13 @@ UNIT_WITH(test_offline__a_restore_first_warns_of_the_old_cluster, set_up, tear_d
 {
     struct place *place = *state;
     char line[512];
-    (void)snprintf(line, sizeof line, "--restore %s --data %s", place->snapshot, place->data);
+    (void)snprintf(line, sizeof line, "--restore %s" NO_WAIT " --data %s", place->snapshot,
+                   place->data);
     assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
     assert_ptr_equal(strstr(place->err, "This is a new cluster. Stop every node of the old one"),
                      place->err);
     expect(place->err, "replacing-a-node.md");
-    expect(place->err, "\nLeases ended by the restore: 0. Teardown markers kept: 0.\n");
+    expect(place->err, "\nLeases kept, each for a full TTL: 0.\n");
     assert_ptr_equal(strstr(place->out, "cluster_id: "), place->out);
 }
 
@@ -319,7 +327,8 @@ UNIT_WITH(test_offline__a_dry_run_admits_a_repair, set_up, tear_down)
 {
     struct place *place = *state;
     char line[512];
-    (void)snprintf(line, sizeof line, "--restore %s --data %s", place->snapshot, place->data);
+    (void)snprintf(line, sizeof line, "--restore %s" NO_WAIT " --data %s", place->snapshot,
+                   place->data);
     assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
     (void)snprintf(line, sizeof line, "%s/raft/snapshot-9-9-9.meta", place->data);
     write_file(line, slice_text("a crash came before the snapshot itself"));
@@ -338,7 +347,8 @@ UNIT_WITH(test_offline__a_recovered_node_can_sign, set_up, tear_down)
     struct place *place = *state;
     char path[256];
     char line[512];
-    (void)snprintf(line, sizeof line, "--restore %s --data %s", place->snapshot, place->data);
+    (void)snprintf(line, sizeof line, "--restore %s" NO_WAIT " --data %s", place->snapshot,
+                   place->data);
     assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
     (void)snprintf(path, sizeof path, "%s/credentials", place->data);
     struct credentials credentials;
@@ -351,7 +361,8 @@ UNIT_WITH(test_offline__a_recovered_node_can_sign, set_up, tear_down)
     buf_deinit(&text);
     credentials_deinit(&credentials);
 
-    assert_int_equal(run_on(place, "--recover %s --yes-i-know", place->data), NODE_EXIT_STOPPED);
+    assert_int_equal(run_on(place, "--recover %s --yes-i-know" NO_WAIT, place->data),
+                     NODE_EXIT_STOPPED);
     assert_int_equal(read_credentials(path, &credentials), node_id);
     assert_true(credentials.ca_key.len > 0);
     credentials_deinit(&credentials);
@@ -370,7 +381,8 @@ UNIT_WITH(test_offline__root_works_as_the_owner, set_up, tear_down)
     assert_int_equal(chown(place->data, owner, owner), 0);
     assert_int_equal(chmod(place->dir, 0755), 0);
     char line[512];
-    (void)snprintf(line, sizeof line, "--restore %s --data %s", place->snapshot, place->data);
+    (void)snprintf(line, sizeof line, "--restore %s" NO_WAIT " --data %s", place->snapshot,
+                   place->data);
     pid_t child = fork(); /* nobody becomes root again */
     assert_true(child >= 0);
     if (child == 0) {

@@ -587,11 +587,8 @@ static void expect_restored(const char *dir, struct cluster_identity *out_cluste
     const struct fsm *fsm = replica_fsm(node.replica);
     *out_cluster = *fsm_identity(fsm);
     assert_true(fsm_token(fsm) >= 2 * FLOOR);
-    expect_lease(fsm, "own", false, 0);
+    expect_lease(fsm, "own", true, TTL_MS);
     expect_lease(fsm, "del", true, TTL_MS);
-    struct tombstone_view tombstone;
-    assert_true(fsm_query_tombstone(fsm, slice_text("default"), slice_text("own"), &tombstone));
-    assert_int_equal(tombstone.reason, END_REASON_RESTORED);
     disk_node_close(&node);
 }
 

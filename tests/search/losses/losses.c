@@ -11,7 +11,7 @@
  *     It carries the index of her last reply, as over HTTP, or a channel, which she closes.
  *   - 1.3, "All keys": renew_all names each lease that Alice has lost, or says list_again.
  *   - 1.3, "Grace": nobody adopts a key within the grace period after a loss.
- *   - A recovery keeps each lease, and a restore only teardown markers, with token and a full TTL.
+ *   - A recovery or restore keeps each lease, with token and a full TTL.
  *
  * The table alone cannot refuse a channel of the lost log, so a sidecar drops those writes itself
  * (node.c). One row finds that limit.
@@ -300,15 +300,15 @@ static void check_survivors(const struct fsm *after, bool is_restore)
     for (unsigned i = 0; i < KEY_COUNT; i++) {
         struct lease_view old = table_lease(before, keys[i]);
         struct lease_view lease = table_lease(after, keys[i]);
-        if (old.token == 0 || (is_restore && old.state == LEASE_STATE_OWN)) {
-            search_require(lease.token == 0, "no lease comes back, or outlasts a restore");
+        if (old.token == 0) {
+            search_require(lease.token == 0, "no lease comes back");
             continue;
         }
         search_require(lease.token == old.token && lease.state == old.state &&
                            slice_equal(lease.owner, old.owner) &&
                            lease.expiry_ms == fsm_clock_ms(after) + TTL_MS,
                        "a lease that survives is the same, and has a full TTL");
-        search_reach(true, is_restore ? "marker restored" : "lease recovered");
+        search_reach(true, is_restore ? "lease restored" : "lease recovered");
     }
     fsm_destroy(before);
 }
@@ -467,7 +467,7 @@ static void load(const uint8_t *bytes, size_t len)
     (WITH(STEP_CLAIM_K) | WITH(STEP_RENEW_ALL) | WITH(STEP_BOB_TAKES) | WITH(STEP_TICK))
 #define LEASE_SITUATIONS                                                                           \
     {                                                                                              \
-        "adopted", "re-established", "listed again", "marker restored", "lease recovered"          \
+        "adopted", "re-established", "listed again", "lease restored", "lease recovered"           \
     }
 #define BOUNDS(...) (&(const struct bounds){__VA_ARGS__})
 
