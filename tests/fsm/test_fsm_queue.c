@@ -293,7 +293,7 @@ UNIT_WITH(test_queue__recovery_and_restore_drop_the_tickets, set_up, tear_down)
         driver->clock_ms += 500;
         assert_int_equal(driver_run(driver, &ops[i]).status, STATUS_OK);
         assert_int_equal(describe(driver, "pool").waiting, 0);
-        assert_int_equal(describe(driver, "pool").used, 2 - i);
+        assert_int_equal(describe(driver, "pool").used, 2);
     }
 }
 

@@ -191,6 +191,9 @@ def case_cause_unreachable(fault):
 def case_cause_restored():
     with Cluster(1) as cluster:
         node, saved = cluster.nodes[0], f"{cluster.folder}/saved"
+        # In its first half second, a cluster takes a restore for its bootstrap.
+        wait_until(lambda: cluster.cli(node, "take", "tick", "--owner=a", "--ttl=1s")[0] == 0 and
+                   node.status()["clock_ms"] > 500, "the cluster's clock runs")
         check(cluster.cli(node, "snapshot", "save", saved)[0] == 0, "cannot save")
         with holding(cluster, ("hold-limit", *LOCKS), LONG_MS) as holders:
             node.kill()

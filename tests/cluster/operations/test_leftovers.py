@@ -65,18 +65,18 @@ def case_hold_tells_of_a_restore() -> None:
             with open(said, encoding="utf-8") as file:
                 return file.read()
 
+        check(cluster.cli(node, "snapshot", "save", snapshot)[0] == 0, "the snapshot")
         with open(said, "wb") as errors, subprocess.Popen(
                 [cluster.program("tenure"), "hold", "job", "--socket", node.socket_path, "--ttl",
                  "20s", "--", "sh", "-c", "echo $TENURE_TOKEN; cat"], stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE, stderr=errors, text=True) as hold:
             assert hold.stdout
             old = int(hold.stdout.readline())
-            check(cluster.cli(node, "snapshot", "save", snapshot)[0] == 0, "the snapshot")
             node.stop()
             shutil.rmtree(node.data)
             subprocess.run([cluster.program("tenure"), "snapshot", "restore", snapshot,
-                            "--wait-for-holders=0s", "--data",
-                            node.data], check=True, capture_output=True)
+                            "--wait-for-holders=0s", "--data", node.data],
+                           check=True, capture_output=True)
             cluster.restart(node)
             wait_until(lambda: "REESTABLISHED" in text(), "hold says so")
             with node.api() as api:

@@ -179,12 +179,12 @@ def case_manual_replacing():
 
 @pytest.mark.timeout(180)
 def case_manual_backup():
-    """A restore ends the leases, a recovery keeps them, and both end with three voters."""
+    """A restore and a recovery keep the leases, and both end with three voters."""
     everybody, held = ["node1", "node2", "node3"], []
 
     def lose_quorum():
         check_voters(reader, everybody)
-        check(not leases(reader, "node1"), "a lease has survived the restore")
+        check(leases(reader, "node1"), "no lease has survived the restore")
         ask(reader, "node2", "claim box-1 --owner gateway-a --ttl 10m")
         held.extend(leases(reader, "node2"))
         lose(reader, "node1", "node3")

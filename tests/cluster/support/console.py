@@ -3,8 +3,8 @@
 A line `$ COMMAND`, `HOST$ COMMAND` or `HOST# COMMAND` is a command for that prompt's shell, and the
 lines below it are its output. The command must exit with 0, or with N if its comment says `exit
 code N`. Its output must be what the page shows, apart from numbers, ids, spacing and the order of
-lines. The word TOKEN stands for the join token that was printed last. A block whose first line is
-`# NAME.py` or `# NAME.sh` is saved as that file first.
+lines. The word TOKEN stands for the join token that was printed last, and a wait for holders is cut
+to a second. A block whose first line is `# NAME.py` or `# NAME.sh` is saved as that file first.
 
 With TENURE_GOLDEN_WRITE set, the page gets the real output instead.
 """
@@ -156,6 +156,7 @@ class Reader:
             time.sleep(SETTLE_S)
         end_s = time.monotonic() + READY_DEADLINE_S
         command = re.sub(r"(?<![\w.])TOKEN\b", self.token, step.command)
+        command = command.replace("--wait-for-holders 30s", "--wait-for-holders 1s")
         while True:
             code, output = self.shells[step.prompt].run(command)
             if code == step.exit_code() and (recording or essence(output) == essence(step.output)):
