@@ -134,9 +134,9 @@ static void discard_early_signals(void)
     }
 }
 
-bool child_open(struct child *child, char *const *argv, child_group_signaller signaller, void *ctx)
+bool child_open(struct child *child, char *const *argv)
 {
-    *child = (struct child){.argv = argv, .signaller = signaller, .ctx = ctx, .gate_fd = -1};
+    *child = (struct child){.argv = argv, .gate_fd = -1};
     terminal_open(&child->terminal);
     discard_early_signals();
     sigset_t signals;
@@ -269,9 +269,7 @@ void child_signal(const struct child *child, int number)
 
 void child_signal_group(const struct child *child, int number)
 {
-    if (child->signaller != NULL) {
-        child->signaller(child->ctx, number);
-    } else if (child_group_runs(child)) {
+    if (child_group_runs(child)) {
         (void)kill(-child->pid, number); /* an unreaped member keeps the id from being reused */
     }
 }

@@ -11,14 +11,9 @@
 
 #include "client/cli/terminal.h"
 
-/* Sends a signal to the command's process group. */
-typedef void (*child_group_signaller)(void *ctx, int number);
-
 /* Callers only read the fields. */
 struct child {
     char *const *argv; /* the command and its arguments, NULL-terminated */
-    child_group_signaller signaller;
-    void *ctx;
     struct terminal terminal;
     int signal_fd; /* readable when a signal has arrived or any child process has changed state */
     /* A socket to the child. The parent tells the child through it to execute the command, and the
@@ -50,10 +45,9 @@ void child_restore_signals(void);
  * none of them kills this process before the command starts. */
 void block_passed_signals(void);
 
-/* Directs this process's signals to `signal_fd`, and makes it adopt orphans. If `signaller` is
- * NULL, this process signals the group itself. Returns false on failure. Call child_close() in
- * either case. */
-bool child_open(struct child *child, char *const *argv, child_group_signaller signaller, void *ctx);
+/* Directs this process's signals to `signal_fd`, and makes it adopt orphans. Returns false on
+ * failure. Call child_close() in either case. */
+bool child_open(struct child *child, char *const *argv);
 void child_close(struct child *child);
 
 /* Forks the child, which calls `prepare` unless that is NULL, and then waits for child_start() or

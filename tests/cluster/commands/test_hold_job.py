@@ -6,9 +6,8 @@ import subprocess
 import pytest
 
 from harness import Cluster, check, wait_until
-from held_commands import Held, name_of, run
+from held_commands import SLEEPER, Held, check_next_holder_is_alone, hold, name_of, process_of, run
 from terminal import Typist
-from test_hold_strays import SLEEPER, check_next_holder_is_alone, hold, process_of
 
 # Outlasts the sixth of a TTL of 2 s that a stopped job gets.
 UPLOAD = "sh -c 'sleep 0.7; \"$0\" owner k --json' \"$0\""

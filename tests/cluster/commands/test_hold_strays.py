@@ -1,20 +1,17 @@
 """When `hold` stops its job, the job's processes in other groups end too, and no other process."""
-import contextlib
 import os
 import shlex
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 
 import pytest
 
 from harness import Cluster, Skip, check, wait_until
-from held_commands import Held, name_of, run
+from held_commands import SLEEPER, check_next_holder_is_alone, hold, name_of, process_of
 from terminal import Typist
 
 # Each of these commands prints its pid when it is ready.
-SLEEPER = "sh -c 'echo $$; exec sleep 100'"
 DEAF = "sh -c 'trap \"\" TERM INT HUP; echo $$; exec sleep 100'"
 # Counts its SIGTERMs until none has come for half a second.
 COUNTER = shlex.join([sys.executable, "-c", """
@@ -37,28 +34,6 @@ SCRIPTS = {
                           "Thread(target=subprocess.run, args=[sys.argv[1:]]).start()"])
     + f" timeout 100 {DEAF}",
 }
-
-
-@contextlib.contextmanager
-def process_of(line: str) -> Iterator[int]:
-    """The pid that a command has printed. The process is killed afterwards, if it still runs."""
-    pidfd = os.pidfd_open(int(line))
-    try:
-        yield int(line)
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(pidfd, signal.SIGKILL)
-        os.close(pidfd)
-
-
-def hold(cluster: Cluster, script: str, ttl: str = "2s", verb: str = "hold") -> Held:
-    return Held(cluster, cluster.nodes[0], "k", "--ttl", ttl, "--", "bash", "-c", script, verb=verb)
-
-
-def check_next_holder_is_alone(cluster: Cluster, pid: int) -> None:
-    code, state, _ = run(cluster, cluster.nodes[0], "k", "--", "sh", "-c",
-                         f"cut -d' ' -f3 /proc/{pid}/stat; true")
-    check(code == 0 and state.strip() in ("", "Z"), f"the job runs beside the next holder: {state}")
 
 
 @pytest.mark.parametrize("script", SCRIPTS)

@@ -5,8 +5,9 @@ import re
 import select
 import signal
 import subprocess
+from collections.abc import Iterator
 
-from harness import check, wait_until
+from harness import Cluster, check, wait_until
 
 # Prints the number of each signal that it gets. Its child dies of any that is sent to the group.
 REPORTING = """
@@ -22,6 +23,8 @@ child.kill()
 """
 PASSED = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGABRT, signal.SIGPWR,
           signal.SIGPIPE, signal.SIGWINCH, signal.SIGTTIN, signal.SIGTTOU, signal.SIGRTMIN + 3)
+# Prints its pid when it is ready.
+SLEEPER = "sh -c 'echo $$; exec sleep 100'"
 # Says that it runs, and ends with its input.
 WAITS = ("--", "sh", "-c", 'echo "in $TENURE_TOKEN"; read -r _')
 
@@ -79,6 +82,28 @@ def run(cluster, node, *arguments, verb="hold"):
     done = subprocess.run([cluster.program("tenure"), verb, "--socket", node.socket_path,
                            *arguments], capture_output=True, text=True, timeout=30, check=False)
     return done.returncode, done.stdout, done.stderr
+
+
+@contextlib.contextmanager
+def process_of(line: str) -> Iterator[int]:
+    """The pid that a command has printed. The process is killed afterwards, if it still runs."""
+    pidfd = os.pidfd_open(int(line))
+    try:
+        yield int(line)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+        os.close(pidfd)
+
+
+def hold(cluster: Cluster, script: str, ttl: str = "2s", verb: str = "hold") -> Held:
+    return Held(cluster, cluster.nodes[0], "k", "--ttl", ttl, "--", "bash", "-c", script, verb=verb)
+
+
+def check_next_holder_is_alone(cluster: Cluster, pid: int) -> None:
+    code, state, _ = run(cluster, cluster.nodes[0], "k", "--", "sh", "-c",
+                         f"cut -d' ' -f3 /proc/{pid}/stat; true")
+    check(code == 0 and state.strip() in ("", "Z"), f"the job runs beside the next holder: {state}")
 
 
 @contextlib.contextmanager
