@@ -18,7 +18,7 @@ bool why_is_partial(const json_t *why);
 void why_print(const struct cli *cli, const json_t *why, const char *key);
 
 /* If `why` has no trace of the key, prints what is known of a Redis lock of that name, provided
- * that the caller may read those. */
-void why_print_redis(const struct cli *cli, const json_t *why, const char *key);
+ * that the caller may read those. Returns that lock's namespace, or NULL if it printed nothing. */
+const char *why_print_redis(const struct cli *cli, const json_t *why, const char *key);
 
 #endif

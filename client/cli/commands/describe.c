@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "client/cli/commands/namespaces.h"
 #include "client/cli/interrupt.h"
 #include "client/cli/permit_options.h"
 #include "client/cli/screen.h"
@@ -11,6 +12,7 @@
 
 #define KEY_LEN_MAX 512u
 #define PAGE_MAX    1000u /* the holders in a page */
+#define OTHERS_MAX  200u  /* the namespaces in which a free key is looked for, with a read each */
 
 /* Where the rows of one description go: into a table, into JSON arrays, or else out as lines. */
 struct listing {
@@ -20,7 +22,10 @@ struct listing {
     json_t *object;
 };
 
-static enum exit_code describe_key(const struct cli *cli, json_t *why);
+static enum exit_code describe_key(const struct cli *cli, json_t *why, bool *out_is_free);
+static bool is_free(const struct tenure_description *page);
+static const char *own_namespace(const struct cli *cli);
+static void show_other_namespaces(const struct cli *cli, const char *key, const char *shown);
 static void show_head(const struct cli *cli, const struct tenure_description *page,
                       struct listing *listing);
 static json_t *json_of_head(const struct tenure_lease *lease,
@@ -48,11 +53,15 @@ enum exit_code command_describe(struct cli *cli)
         return report_failure(cli, &failure);
     }
     const char *key = options->arg_count == 1 ? options->args[0] : NULL;
-    enum exit_code code = key != NULL ? describe_key(cli, why) : list_queues(cli, why);
+    bool was_free = false;
+    enum exit_code code = key != NULL ? describe_key(cli, why, &was_free) : list_queues(cli, why);
     if (code == EXIT_CODE_DONE && why != NULL && !options->json) {
         fputs(key != NULL ? "\n" : "", stdout);
         why_print(cli, why, key);
-        why_print_redis(cli, why, key);
+        const char *shown = why_print_redis(cli, why, key);
+        if (was_free) {
+            show_other_namespaces(cli, key, shown);
+        }
     }
     json_decref(why);
     return code;
@@ -77,7 +86,7 @@ enum exit_code command_withdraw(struct cli *cli)
 
 /* --- one key ---------------------------------------------------------------------------------- */
 
-static enum exit_code describe_key(const struct cli *cli, json_t *why)
+static enum exit_code describe_key(const struct cli *cli, json_t *why, bool *out_is_free)
 {
     const struct tenure_item item = {.key = cli->options.args[0]};
     struct tenure_call call = {.stale = cli->options.stale, .items = &item, .item_count = 1};
@@ -92,6 +101,7 @@ static enum exit_code describe_key(const struct cli *cli, json_t *why)
             break;
         }
         if (previous == NULL) {
+            *out_is_free = is_free(page);
             show_head(cli, page, &listing);
         } else {
             tenure_reply_free(&previous->reply);
@@ -116,6 +126,49 @@ static enum exit_code describe_key(const struct cli *cli, json_t *why)
     return error == TENURE_ERROR_NONE ? EXIT_CODE_DONE : report_failure(cli, &failure);
 }
 
+static bool is_free(const struct tenure_description *page)
+{
+    return page->reply.leases[0].owner == NULL && page->holding == 0;
+}
+
+static const char *own_namespace(const struct cli *cli)
+{
+    return cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT;
+}
+
+/* Names the other namespaces in which `key` is held, except `shown`, which may be NULL. The walk
+ * yields only those that the caller may read. */
+static void show_other_namespaces(const struct cli *cli, const char *key, const char *shown)
+{
+    const struct tenure_item item = {.key = key};
+    struct namespace_walk walk = {0};
+    for (unsigned count = 0; namespace_walk_next(cli, &walk); count++) {
+        if (count == OTHERS_MAX) {
+            printf("Only the first %u namespaces were searched for that key.\n", OTHERS_MAX);
+            break;
+        }
+        if (strcmp(walk.name, own_namespace(cli)) == 0 ||
+            (shown != NULL && strcmp(walk.name, shown) == 0)) {
+            continue;
+        }
+        const struct tenure_call call = {
+            .ns = walk.name, .stale = cli->options.stale, .items = &item, .item_count = 1};
+        struct tenure_description *page = NULL;
+        struct tenure_failure failure;
+        if (tenure_describe(cli->client, &call, &page, &failure) != TENURE_ERROR_NONE) {
+            (void)report_failure(cli, &failure);
+            break;
+        }
+        if (!is_free(page)) {
+            fputs("That key is held in another namespace: --namespace ", stdout);
+            print_name(stdout, walk.name);
+            putchar('\n');
+        }
+        tenure_reply_free(&page->reply);
+    }
+    tenure_reply_free(walk.page);
+}
+
 /* Shows the key's own lease and its totals, and prepares `listing` for the rows. */
 static void show_head(const struct cli *cli, const struct tenure_description *page,
                       struct listing *listing)
@@ -135,8 +188,11 @@ static void show_head(const struct cli *cli, const struct tenure_description *pa
         if (page->holding > 0) {
             printf(": %s in use, %" PRIu64 " holding", amount_text(page->used, "all").text,
                    page->holding);
+        } else if (lease.owner != NULL) {
+            fputs(": held", stdout);
         } else {
-            fputs(lease.owner != NULL ? ": held" : ": free", stdout);
+            fputs(": free in namespace ", stdout);
+            print_name(stdout, own_namespace(cli));
         }
         size_t contenders = json_array_size(json_object_get(listing->why, "contenders"));
         printf(", %" PRIu64 " %s\n", max_u64(page->waiting, contenders),
@@ -330,8 +386,7 @@ static enum exit_code list_queues(const struct cli *cli, json_t *why)
     }
     json_decref(unlisted);
     if (table != NULL && is_empty) {
-        complain("no matching key has permits or waiters in the namespace",
-                 cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT);
+        complain("no matching key has permits or waiters in the namespace", own_namespace(cli));
     }
     table_destroy(table);
     if (array != NULL) {

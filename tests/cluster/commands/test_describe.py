@@ -68,7 +68,8 @@ def case_describe_lost():
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         node = cluster.nodes[0]
         api.take("k", owner="a", ttl_ms=10)
-        shows(cluster, node, ["k"], "before .* a: expired", "^k: free, 0 waiting")
+        shows(cluster, node, ["k"], "before .* a: expired",
+              "^k: free in namespace default, 0 waiting")
         api.take("k", owner="b", ttl_ms=HOUR_MS)
         api.take("k", owner="c\u202e{pid}|%s", ttl_ms=HOUR_MS)
         api.result("purge")
@@ -119,6 +120,25 @@ def case_describe_looks_for_redis_locks_only_if_allowed():
             check(code == 0 and ("A Redis lock" in text) == (number < 3), f"{pattern}: {text}")
         denials = logged(node, "access_denied")
         check(not denials and metric(node, "tenure_access_denied_total") == 0, denials)
+
+
+@pytest.mark.quick
+def case_describe_names_other_namespaces():
+    """It names those that hold the key, by a lease or a permit, and that the caller may read."""
+    with Cluster(1, with_api=True) as cluster, cluster.nodes[0].api() as api:
+        node = cluster.nodes[0]
+        for ns, key in ("shop", "user/alice"), ("hidden", "user/alice"), ("other", "user/bob"):
+            api.take(key, ns=ns, owner="a", ttl_ms=HOUR_MS)
+        api.one("acquire", "seat", ns="seats", owner="a", ttl_ms=HOUR_MS,
+                **{"!permits": [{"key": "user/alice", "limit": 2}]})
+        grant(node, "reader", "read", "shop")
+        token = cluster.token_file("reader", "read", "default")
+        remote = types.SimpleNamespace(socket_path=cluster.url(token_file=token))
+        for caller, others in (node, ["hidden", "seats", "shop"]), (remote, ["shop"]):
+            code, text, _ = cluster.cli(caller, "describe", "user/alice", "--why")
+            check(code == 0 and text.startswith("user/alice: free in namespace default,"), text)
+            check(re.findall(r"--namespace (\S+)", text) == others, text)
+        check(not logged(node, "access_denied"), "it asked for what it may not read")
 
 
 async def describe_in_asyncio(node):
