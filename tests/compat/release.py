@@ -260,12 +260,15 @@ def use_http(node, token_file, key="web", index=None):
     lease, one = {"key": key, "owner": "a"}, {"key": "readers"}
     wait = [("take", {"owner": "b", "ttl_ms": 200}),
             ("acquire", {"ttl_ms": DAY_MS, "wait_ms": 10_000})] if index else []
+    said = b""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port_of(node))) as port:
         for method, more in (*wait, ("acquire", {"ttl_ms": DAY_MS}), ("release", {}),
                              ("acquire", {"ttl_ms": DAY_MS}), ("claim", {"ttl_ms": 300_000}),
                              ("acquire", {"ttl_ms": 200_000, "permits": [one]}),
                              ("renew", {"ttl_ms": 100_000})):
             order = {"index": index} if index else {}
+            if method == "release" and not index:
+                order = {"index": json.loads(said)["index"]}
             port.request("POST", f"/v1/{method}", json.dumps({**lease, **more, **order}), headers)
             reply = port.getresponse()
             said = reply.read()

@@ -25,7 +25,7 @@ THREADS = 3
 # These change a lease that their owner writes at another node at the same time, just as a client
 # does whose node has died. They may be OVERTAKEN, and must then be served when they are repeated.
 AMBIGUOUS = {f"Http, one owner, all nodes: {kind}"
-             for kind in ("take", "claim meta", "release", "release many", "release_all")}
+             for kind in ("take", "claim meta")}
 REPEAT_S = 60
 # A node takes a write for late after 250 ms. Two stalls of this length and a round trip reach that.
 STALL_S = 0.08
@@ -43,7 +43,11 @@ def native_calls(name):
 class Http:
     """One thread's connections. `call` returns None, or the reason why it was not served."""
 
-    calls = staticmethod(native_calls)
+    @staticmethod
+    def calls(name):
+        """Without the releases, which need `index`."""
+        return {kind: params for kind, params in native_calls(name).items()
+                if "release" not in kind}
 
     def __init__(self, nodes, token_file):
         with open(token_file, encoding="ascii") as file:

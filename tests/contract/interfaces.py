@@ -262,8 +262,12 @@ class Http(Socket):
     def call(self, method, **names):
         body = {name.lstrip("!"): str(value) if name == "if_token" else value
                 for name, value in names.items()}
+        if method.startswith("release"):
+            body["index"] = "0"
         end_s = time.monotonic() + 20
         while (reply := self.api.post(method, **body)).status == 503 and time.monotonic() < end_s:
+            if "index" in body:
+                body["index"] = reply.json["error"].get("index", body["index"])
             time.sleep(0.01)
         error = reply.json.get("error")
         outcomes = {outcome["outcome"] for outcome in reply.json.get("outcomes", [])}

@@ -98,17 +98,18 @@ class CommandLine:
 class Http:
     """Plain requests on two connections to each port. The caller hangs up to give up."""
 
-    def __init__(self, index, token_file, *ports):
+    def __init__(self, is_indexed, token_file, *ports):
         with open(token_file, encoding="ascii") as file:
             self.headers = {"Authorization": f"Bearer {file.readline().strip()}",
                             "Content-Type": "application/json"}
-        self.index = index  # None for a caller that sends none
+        self.is_indexed = is_indexed  # otherwise only its releases have `index`
+        self.index = "0"
         self.connections = [http.client.HTTPConnection("127.0.0.1", int(port), timeout=5)
                             for port in ports * 2]
 
     async def obey(self, verb, key, ttl_ms, deadline_ms, cancel_s):
         names = {"key": verb != "renew_all" and key, "owner": verb != "owner" and key,
-                 "ttl_ms": ttl_ms, "index": self.index}
+                 "ttl_ms": ttl_ms, "index": (self.is_indexed or verb == "release") and self.index}
         body = json.dumps({name: value for name, value in names.items() if value})
         connection, word = random.choice(self.connections), "failed"
         try:
@@ -120,7 +121,7 @@ class Http:
         except (OSError, http.client.HTTPException):
             connection.close()
             return word
-        self.index = self.index and reply.get("error", reply).get("index", self.index)
+        self.index = reply.get("error", reply).get("index", self.index)
         if response.status != 200:
             return {409: False, 503: "failed", 520: "unknown"}.get(response.status, str(reply))
         if verb == "owner":
@@ -204,7 +205,7 @@ def main(flavour, *arguments):
     if flavour == "asyncio":
         asyncio.run(serve_in_tasks(listener, *arguments))
     create = {"blocking": functools.partial(Library, tenure), "cli": CommandLine,
-              "http": functools.partial(Http, None), "indexed": functools.partial(Http, "0"),
+              "http": functools.partial(Http, False), "indexed": functools.partial(Http, True),
               "redis": Redis, "sentinel": Sentinel}[flavour]
     while True:
         connection, _ = listener.accept()

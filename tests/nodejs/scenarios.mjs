@@ -61,6 +61,7 @@ async function proxy(intercept) {
 
 // Calls the first node, as an operator would.
 async function post(verb, params) {
+  if (verb === "release") params = { ...params, index: (await post("count", {})).index };
   const headers = { "Content-Type": "application/json",
     Authorization: `Bearer ${readFileSync(tokenFile, "utf8").split(/\s/)[0]}` };
   const url = `http://127.0.0.1:${new URL(urls[0]).port}/v1/${verb}`;

@@ -59,6 +59,12 @@ static const struct json_param permit_params[] = {
     {0},
 };
 
+bool json_params_need_index(enum proto_method method)
+{
+    enum op_kind op = proto_method_op(method);
+    return op == OP_KIND_RELEASE || op == OP_KIND_RELEASE_ALL;
+}
+
 const struct json_param *json_params(void)
 {
     return params;

@@ -41,4 +41,8 @@ const struct json_param *json_param_find(const struct json_param *table, struct 
 /* True for the methods that a role in a namespace allows, which excludes administration. */
 bool json_api_serves(enum proto_method method);
 
+/* Returns true if the method must have `index`. Without it the node cannot recognize a release that
+ * a proxy has delayed, which would end its owner's newer lease. */
+bool json_params_need_index(enum proto_method method);
+
 #endif

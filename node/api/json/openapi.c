@@ -203,6 +203,9 @@ static bool uses(enum proto_method method, const struct json_param *param)
 /* True if a body must have this parameter, which the method uses. */
 static bool is_required(enum proto_method method, const struct json_param *param)
 {
+    if (param->id == PROTO_PARAM_INDEX) {
+        return json_params_need_index(method);
+    }
     if (param->id == PROTO_PARAM_KEY) {
         return !uses(method, json_param_find(json_params(), slice_text("keys")));
     }

@@ -314,8 +314,8 @@ def case_abandoned_redis_pipeline():
 @pytest.mark.silence
 @pytest.mark.parametrize("way", ["same_node", "other_node"])
 def case_abandoned_over_http(way):
-    """A client without `index` hangs up on a release at once, and claims again. Another only hangs
-    up, and its release is served."""
+    """A client without `index` hangs up on a change of its metadata at once, and claims again.
+    Another only hangs up, and its change is served."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, slow = cluster.token_file(), cluster.followers()[0]
         api = connect(stack, slow if way == "same_node" else cluster.leader(), token_file, False)
@@ -328,16 +328,17 @@ def case_abandoned_over_http(way):
             began_s = time.monotonic()
             with paused(slow):
                 for connection, lease in zip(stuck, (again, gone)):
-                    connection.send_post("release", **lease)
+                    connection.send_post("claim", ttl_ms=TTL_MS, meta="old", **lease)
                     half_close(connection)
-                api.send_post("claim", ttl_ms=TTL_MS, **again)
+                api.send_post("claim", ttl_ms=TTL_MS, meta="new", **again)
                 reply = api.receive() if way == "other_node" else None
             check((reply or api.receive()).status == 200, "the second claim")
             ends = list(map(end_of, stuck))
             is_prompt = time.monotonic() - began_s < 0.24
             leases = near.post("owner", keys=[again["key"], gone["key"]]).json["leases"]
-            check(leases[0], f"the release that was given up undid the claim: {ends}")
-            check(not leases[1] or not is_prompt, f"the other release was not served: {ends}")
+            kept, changed = (lease.get("meta") for lease in leases)
+            check(kept == "new", f"the change that was given up undid the claim: {ends}")
+            check(changed == "old" or not is_prompt, f"the other change was not served: {ends}")
 
 
 @pytest.mark.silence

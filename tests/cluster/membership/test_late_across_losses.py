@@ -173,8 +173,8 @@ def await_following(sidecar):
 
 
 @pytest.mark.silence
-def case_late_release_at_a_sidecar():
-    """Without `index`, a frozen sidecar orders the release by an index of the lost log."""
+def case_late_take_at_a_sidecar():
+    """Without `index`, a frozen sidecar orders the take by an index of the lost log."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file = cluster.token_file()
         survivor = cluster.followers()[0]
@@ -184,17 +184,17 @@ def case_late_release_at_a_sidecar():
         late = connect(stack, sidecar, token_file, tls=False)
         claim(late)
         freeze(sidecar)
-        late.send_post("release", **LOCK, timeout_ms=60_000)
+        late.send_post("take", **LOCK, ttl_ms=TTL_MS, meta="late", timeout_ms=60_000)
         half_close(late)
         lose_voters(cluster, survivor, sidecar)
         claim(connect(stack, survivor, token_file))
         write_entries(survivor, 2 * LOST_WRITES)
         await_following(sidecar)
         ended = end_of(late)
-        check(is_held(survivor), f"the late release has ended the lease: {ended}")
         control = connect(stack, sidecar, token_file, tls=False)
-        check(control.post("release", **LOCK).status == 200, "the control is refused")
-        check(not is_held(survivor), "the control has ended nothing")
+        [lease] = control.get("owner", key="k").json["leases"]
+        check(lease.get("meta") != "late", f"the late take has replaced the lease: {ended}")
+        check(control.post("take", **LOCK, ttl_ms=TTL_MS).status == 200, "the control is refused")
 
 
 @pytest.mark.silence

@@ -197,7 +197,14 @@ def play_protocol(api, role, who):
 def play_http(node, token, role):
     for method, needed, parameters in CALLS:
         with http_connection(node) as connection:
-            status = http_call(connection, token, method, with_namespace(needed, parameters)).status
+            parameters = with_namespace(needed, parameters)
+            if method.startswith("release"):
+                parameters = {**parameters, "index": "0"}
+            reply = http_call(connection, token, method, parameters)
+            if method.startswith("release") and reply.status == 503:  # OVERTAKEN
+                parameters["index"] = json.load(reply)["error"]["index"]
+                reply = http_call(connection, token, method, parameters)
+            status = reply.status
         wanted = ((404,) if needed not in GRANTED[1:] else
                   (200, 409) if allows(role, needed) else (403,))
         check(status in wanted, f"{role} over HTTP at node {node.number}: {method}: {status}")

@@ -111,6 +111,10 @@ class HttpApi:
         self.send_post(verb, **params)
         return self.receive()
 
+    def index(self):
+        """The `index` of a new reply, for a release."""
+        return self.get("count").json["index"]
+
     def get(self, verb, headers=None, **params):
         return self.ask("GET", f"{verb}?{urllib.parse.urlencode(params)}", headers=headers)
 

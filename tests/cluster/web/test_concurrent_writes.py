@@ -70,7 +70,8 @@ def case_serial_calls_round_the_nodes(round_trip_ms, sync_ms):
     with (distant_cluster(round_trip_ms, sync_ms) as (cluster, token_file),
           contextlib.ExitStack() as stack):
         apis = connect_all(stack, cluster.nodes, token_file)
-        cycle = [("acquire", {"ttl_ms": TTL_MS}), ("take", {"ttl_ms": TTL_MS}), ("release", {})]
+        cycle = [("acquire", {"ttl_ms": TTL_MS}), ("take", {"ttl_ms": TTL_MS}),
+                 ("claim", {"ttl_ms": TTL_MS, "meta": "new"})]
         ends = collections.Counter(call(api, verb, **LEASE, **params)
                                    for api, (verb, params) in zip(3 * apis, 4 * cycle))
         check(ends == {"200": 12}, ends)
@@ -78,7 +79,7 @@ def case_serial_calls_round_the_nodes(round_trip_ms, sync_ms):
 
 @pytest.mark.silence
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(80, 0), (0, 300)])
-def case_release_of_many_keys(round_trip_ms, sync_ms):
+def case_change_of_many_keys(round_trip_ms, sync_ms):
     keys = [f"{number:050}" for number in range(4000)]
     with (distant_cluster(round_trip_ms, sync_ms) as (cluster, token_file),
           contextlib.ExitStack() as stack):
@@ -87,13 +88,13 @@ def case_release_of_many_keys(round_trip_ms, sync_ms):
         for api in others:
             outcome(api, "claim", keys=keys, owner="a", ttl_ms=TTL_MS)
             outcome(leader, "renew", key=keys[-1], owner="a", ttl_ms=TTL_MS)
-            end = call(api, "release", keys=keys, owner="a")
-            left = leader.get("count").json["count"]
-            check((end, left) == ("200", 0), f"{end}, and {left} stay")
+            end = call(api, "claim", keys=keys, owner="a", ttl_ms=TTL_MS, destroy=True)
+            check(end == "200", f"the change to markers ends with {end}")
+            outcome(leader, "release", keys=keys, owner="a", index=leader.index())
 
 
 @pytest.mark.silence
-def case_release_all_beside_renewals():
+def case_take_beside_renewals():
     """It is done at the node that renews, on a busy and on an idle connection."""
     with distant_cluster(20) as (cluster, token_file), contextlib.ExitStack() as stack:
         stalled = 0
@@ -105,34 +106,30 @@ def case_release_all_beside_renewals():
                     # On a busy connection, the node's 250 ms count from its previous reply.
                     since_s = time.monotonic() + (pause_s if pause_s == GIVE_UP_S else 0)
                     time.sleep(pause_s)
-                    end = call(api, "release_all", owner="a")
+                    end = call(api, "take", ttl_ms=TTL_MS, **LEASE)
                     if end == "OVERTAKEN" and time.monotonic() - since_s > 0.2:
                         stalled += 1
                     else:
-                        left = api.get("count").json["count"]
-                        check((end, left) == ("200", 0), f"{end}, and {left} stay")
+                        check(end == "200", f"the take ends with {end}")
         check(stalled <= 1, f"{stalled} of 8 are refused")
 
 
 @pytest.mark.silence
-def case_release_all_beside_renewals_elsewhere():
-    """A renewal at another node may come from a client that has given the release up. So the
-    release is refused, and both ways out that the error names work."""
+def case_take_beside_renewals_elsewhere():
+    """A renewal at another node may come from a client that has given the take up. So the
+    take is refused, and both ways out that the error names work."""
     with distant_cluster(80) as (cluster, token_file), contextlib.ExitStack() as stack:
         one, other = cluster.followers()[0], cluster.nodes[3]
         far, near, *renewers = connect_all(stack, [one] + 9 * [other], token_file)
 
-        def refusal():
-            outcome(near, "claim", ttl_ms=TTL_MS, **LEASE)
-            return far.post("release_all", owner="a", **PATIENT).json.get("error")
-
+        take = {**LEASE, "ttl_ms": TTL_MS}
+        outcome(near, "claim", **take)
         with renewing(renewers, **LEASE):
-            error = wait_until(refusal, "it is refused")
+            error = wait_until(lambda: far.post("take", **take, **PATIENT).json.get("error"),
+                               "it is refused")
             check(error["status"] == "OVERTAKEN" and
                   "stop that first, or send all of its calls to one node" in str(error), error)
-            check(near.get("count").json["count"] == 1, "the refused release has ended the lease")
-            wait_until(lambda: call(near, "release_all", owner="a") == "200", "one node serves", 5)
-            outcome(near, "claim", ttl_ms=TTL_MS, **LEASE)
+            wait_until(lambda: call(near, "take", **take) == "200", "one node serves", 5)
         index = far.post("release_all", owner="a", index="0").json["error"]["index"]
         check(call(far, "release_all", owner="a", index=index) == "200", "the renewals have ended")
         check(far.get("count").json["count"] == 0, "the lease stays")
@@ -150,7 +147,7 @@ def case_waits_of_one_owner(round_trip_ms, sync_ms):
             api.send_post("acquire", ttl_ms=2000, wait_ms=30000, **LEASE)
         wait_until(lambda: holder.get("describe", key="k").json["waiters"], "they have a ticket")
         time.sleep(2)
-        outcome(holder, "release", key="k", owner="holder")
+        outcome(holder, "release", key="k", owner="holder", index=holder.index())
         ends = collections.Counter(map(end_of, apis))
         check(ends == {"200": len(apis)}, ends)
         equal_digests(cluster.nodes[:3])
@@ -166,7 +163,7 @@ def case_waits_that_differ_in_meta():
         for meta, api in waits.items():
             api.send_post("acquire", ttl_ms=TTL_MS, wait_ms=30000, meta=meta, **LEASE)
             time.sleep(GIVE_UP_S)
-        outcome(holder, "release", key="k", owner="holder")
+        outcome(holder, "release", key="k", owner="holder", index=holder.index())
         metas = {end_of(api): meta for meta, api in waits.items()}
         check(set(metas) == {"200", "OVERTAKEN"}, metas)
         first, = holder.get("owner", key="k").json["leases"]
@@ -192,7 +189,7 @@ def case_short_wait_beside_a_long_one():
         check(tickets() == first, "`stay` keeps the place")
         call(short, "acquire", ttl_ms=TTL_MS, wait_ms=1, **LEASE)
         wait_until(lambda: tickets() - first, "it has a new ticket")
-        outcome(holder, "release", key="k", owner="holder")
+        outcome(holder, "release", key="k", owner="holder", index=holder.index())
         check(end_of(long) == "200", "the long wait is not granted")
 
 
@@ -200,10 +197,10 @@ def case_short_wait_beside_a_long_one():
 @pytest.mark.parametrize("way", ["node_dies", "retransmitted"])
 def case_writes_given_up_early(way):
     """Clients give up within 250 ms of their requests' arrival, and acquire at another node."""
-    late = {"take": {"ttl_ms": TTL_MS}, "claim": {"ttl_ms": TTL_MS, "meta": "old"}, "release": {}}
+    late = {"take": {"ttl_ms": TTL_MS}, "claim": {"ttl_ms": TTL_MS, "meta": "old"}}
     with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:
         leader, follower = cluster.leader(), cluster.followers()[0]
-        near, *stuck = connect_all(stack, [leader] + 3 * [follower], token_file)
+        near, *stuck = connect_all(stack, [leader] + 2 * [follower], token_file)
         time.sleep(1.5)  # until the follower knows the leader's count
         for api, verb in zip(stuck, late):
             outcome(api, "acquire", key=verb, owner=verb, ttl_ms=TTL_MS)
@@ -226,8 +223,8 @@ def case_writes_given_up_early(way):
         check([lease and (lease["token"], lease.get("meta")) for lease in leases] == had, leases)
 
 
-def case_release_that_is_barely_late():
-    """A release that ended UNKNOWN after 60 ms leaves alone the lease that its owner took next."""
+def case_take_that_is_barely_late():
+    """A take that ended UNKNOWN after 60 ms leaves alone the lease that its owner took next."""
     with Cluster(3, options=HTTP, with_proxies=True) as cluster, contextlib.ExitStack() as stack:
         token_file = cluster.token_file()
         follower = cluster.followers()[0]
@@ -235,9 +232,9 @@ def case_release_that_is_barely_late():
         time.sleep(1.5)  # until the follower knows the leader's count
         outcome(far, "acquire", ttl_ms=TTL_MS, **LEASE)
         set_cut(cluster, follower, True)
-        far.send_post("release", timeout_ms=60, **LEASE)
+        far.send_post("take", ttl_ms=TTL_MS, timeout_ms=60, **LEASE)
         end_of(far)
-        outcome(near, "acquire", ttl_ms=TTL_MS, **LEASE)
+        token = outcome(near, "acquire", ttl_ms=TTL_MS, **LEASE)["token"]
         set_cut(cluster, follower, False)
         time.sleep(0.6)
-        check(near.post("claim", key="k", owner="b", ttl_ms=TTL_MS).status == 409, "two hold it")
+        check(near.get("owner", key="k").json["leases"][0]["token"] == token, "it was replaced")

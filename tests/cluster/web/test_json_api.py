@@ -93,10 +93,10 @@ def check_verbs(api):
     call("list", 200, "first", after="binary", owner="a")
     call("count", 200, '"count":3', owner="a")
     version = call("renew_all", 200, **LEASE)["set_version"]
-    call("release", 200, "RELEASED", key="k/ä", owner="a", if_token=token)
-    call("release", 409, "NOT_OWNER", key="k/ä", owner="a", if_token=token)
+    call("release", 200, "RELEASED", key="k/ä", owner="a", if_token=token, index=api.index())
+    call("release", 409, "NOT_OWNER", key="k/ä", owner="a", if_token=token, index=api.index())
     call("renew_all", 200, "released", set_version=version, **LEASE)
-    call("release_all", 200, '"count":2', owner="a")
+    call("release_all", 200, '"count":2', owner="a", index=api.index())
     call("purge", 200, "count", ns="default")
     missed = set(openapi()["paths"]) - called - {"/v1/watch", "/v1/observe"}
     check(not missed, f"never called: {missed}")
@@ -138,7 +138,7 @@ def check_bad_input(api):
     unset = {"meta_base64": None, "identity_base64": None}  # as ogen's clients send them
     expect(api.post("claim", key="null", meta="m", **unset, **LEASE), 200)
     expect(api.post("renew", keys=[{"key": "null", **unset}], **LEASE), 200)
-    expect(api.post("release", key="null", owner="a", **unset), 200)
+    expect(api.post("release", key="null", owner="a", index=api.index(), **unset), 200)
 
 
 def check_bodies(node, api):
@@ -248,7 +248,7 @@ def check_waiting(cluster, api, token_file):
     with HttpApi(node, token_file) as waiter:
         waiter.send_post("acquire", owner="waiter", **ask)
         wait_until(lambda: b'"waiter"' in api.get("describe", key="lock").body, "a ticket")
-        expect(api.post("release", key="lock", owner="a"), 200)
+        expect(api.post("release", key="lock", owner="a", index=api.index()), 200)
         expect(waiter.receive(), 200, "GRANTED")
 
 
@@ -267,7 +267,7 @@ def check_streams(cluster, api):
         api.post("take", key="one", ns="jobs", **LEASE)
         resume, changes = next_changes(stream)
         check(changes == [("granted", "one")], f"only what the token may read: {changes}")
-    api.post("release", key="one", ns="jobs", owner="a")
+    api.post("release", key="one", ns="jobs", owner="a", index=api.index())
     with HttpApi(node, token_file) as stream, HttpApi(node, token_file, tls=False) as observer:
         expect(stream.get("watch", **{"from": "00" * (len(resume) // 2)}), 410, "list_again")
         stream.get("watch", {"Last-Event-ID": resume}, ns="jobs", **{"from": start})
@@ -423,7 +423,7 @@ def check_resume_elsewhere(cluster, token_file):
         with HttpApi(first, token_file, tls=False) as there:
             wait_until(lambda: there.get("count").status == 200, "it has caught up")
             expect(there.get("watch", last), 200)
-            expect(api.post("release", key="resumed", owner="a"), 200)
+            expect(api.post("release", key="resumed", owner="a", index=api.index()), 200)
             check(next_changes(there)[1] == [("released", "resumed")], "it goes on")
         with HttpApi(second, token_file, tls=False) as there:
             wait_until(lambda: there.get("count").status == 200, "it has caught up")

@@ -121,7 +121,8 @@ def case_late_writes(way: str) -> str:
     """Each owner gives a write up, and acquires again at another node. Then the write arrives."""
     if way == "client_link":
         enter_own_network()
-    owners = [Owner(kind, sends_index) for kind in LATE for sends_index in (False, True)]
+    owners = [Owner(kind, sends_index) for kind in LATE for sends_index in (False, True)
+              if sends_index or not kind.startswith("release")]
     with (Cluster(3, options=HTTP, with_proxies=way == "peer_link") as cluster,
           contextlib.ExitStack() as stack):
         token_file = cluster.token_file()
@@ -162,7 +163,7 @@ def case_late_writes(way: str) -> str:
 @pytest.mark.parametrize("disguise", ["resent_reply", "late_handshake", "continue"])
 def case_late_write_looks_recent(disguise: str) -> None:
     """The kernel says that the node has just sent data, or that the connection is new. Yet the
-    release was given up before its owner acquired the key again."""
+    take was given up before its owner acquired the key again."""
     enter_own_network()
     lease = {"key": "k", "owner": "a"}
     with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:
@@ -179,14 +180,14 @@ def case_late_write_looks_recent(disguise: str) -> None:
             if disguise == "resent_reply":
                 node.resume()
                 late.receive()
-            late.send("POST", "release", json.dumps({**lease, **PATIENT}).encode(),
+            late.send("POST", "take", json.dumps({**lease, **PATIENT, "ttl_ms": TTL_MS}).encode(),
                       {"Expect": "100-continue" if disguise == "continue" else None})
             time.sleep(GIVE_UP_S)
             half_close(late)
             token = local.claim(ttl_ms=TTL_MS, **lease)["token"]
         end = end_of(late)
         held = local.owner_of("k")
-        check(held and held["token"] == token, f"the late release ended the lease: {end}")
+        check(held and held["token"] == token, f"the late take replaced the lease: {end}")
         check(end in ("OVERTAKEN", "dropped"), f"it failed for another reason: {end}")
 
 
@@ -255,7 +256,7 @@ def prioritize(nodes: list[Node]) -> None:
 
 @pytest.mark.silence
 def case_slow_commit() -> None:
-    """A prompt release is done however long its commit takes, though the lease was renewed on
+    """A prompt take is done however long its commit takes, though the lease was renewed on
     another connection."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, lease = cluster.token_file(), {"key": "k", "owner": "a"}
@@ -266,10 +267,10 @@ def case_slow_commit() -> None:
         outcome(renewer, "renew", ttl_ms=TTL_MS, **lease)
         time.sleep(GIVE_UP_S)
         with delayed("frozen_leader", cluster, leader):
-            api.send_post("release", **PATIENT, **lease)
+            api.send_post("take", ttl_ms=TTL_MS, **PATIENT, **lease)
             time.sleep(GIVE_UP_S)
         end = end_of(api)
-        check(end == "200", f"a prompt release ends with {end}")
+        check(end == "200", f"a prompt take ends with {end}")
 
 
 def node_counter(node: Node, name: str) -> int:
@@ -296,6 +297,20 @@ def case_index() -> None:
             check(refusal.status == 400 and refusal.json["error"]["field"] == "index", refusal.body)
         check(outcome(api, "release", index=error["index"], **lease)["outcome"] == "RELEASED",
               "the index of the refusal is good")
+
+
+@pytest.mark.quick
+def case_release_needs_index() -> None:
+    """To the node, a release that a proxy has delayed looks like a new one."""
+    with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        api = connect(stack, cluster.nodes[0], cluster.token_file())
+        token = outcome(api, "acquire", key="k", owner="a", ttl_ms=TTL_MS)["token"]
+        for verb, params in (("release", {"key": "k"}), ("release", {"keys": ["k"]}),
+                             ("release", {"key": "k", "if_token": token}), ("release_all", {})):
+            refusal = api.post(verb, owner="a", **params)
+            check(refusal.status == 400 and refusal.json["error"]["field"] == "index" and
+                  b"of your last reply" in refusal.body, f"{verb} {params}: {refusal.body}")
+        check(is_held(api), "a refused release has ended the lease")
 
 
 def case_permits_draw_tokens() -> None:
@@ -369,7 +384,7 @@ def case_prompt_writes(seed: int) -> str:
         stack.callback(done.set)
         ends: collections.Counter[str] = collections.Counter()
         was_dropped = False  # such a write may still be under way
-        for verb, params in 200 * cycle:
+        for verb, params in 333 * [call for call in cycle if "release" not in call[0]]:
             if rng.random() < 0.7:
                 api, sent_s = rng.choice(pool), time.monotonic()
                 api.send_post(verb, **PATIENT, **params)
@@ -385,17 +400,16 @@ def case_prompt_writes(seed: int) -> str:
                     half_close(new)
                 end = end_of(new)
             was_dropped = end == "dropped"
-            if was_dropped:  # a busy node may drop its reply to a half-closed connection
-                end = "200" if ("ttl_ms" in params) == is_held(pool[0]) else end
             ends[end] += 1
-        check(ends["200"] > 900, f"prompt writes are refused: {ends}")
+        # A busy node may drop its reply to a half-closed connection.
+        check(ends["200"] + ends["dropped"] > 900, f"prompt writes are refused: {ends}")
         keys = [f"{number:030}" for number in range(3000)]  # these become several commands
         for half, reader in (keys[:1500], pool[0]), (keys[1500:], pool[4]):  # both at node 1
             outcome(pool[1], "claim", keys=half, owner="a", ttl_ms=TTL_MS)
             reader.post("count")
         time.sleep(GIVE_UP_S)
-        pool[0].send_post("release", keys=keys, owner="a", **PATIENT)
+        pool[0].send_post("claim", keys=keys, owner="a", ttl_ms=TTL_MS, destroy=True, **PATIENT)
         end = end_of(pool[0])
-        check(end == "200", f"a large prompt release ends with {end}")
+        check(end == "200", f"a large prompt teardown ends with {end}")
         equal_digests(voters)
-    return f"1,000 writes without index: {dict(ends)}; 200 with it: all done"
+    return f"999 writes without index: {dict(ends)}; 200 with it: all done"
