@@ -6,7 +6,7 @@
 #ifndef CLIENT_CLI_HOLD_HELD_KEY_H_
 #define CLIENT_CLI_HOLD_HELD_KEY_H_
 
-#include "client/cli/cli.h"
+#include "client/cli/hold/lease_news.h"
 
 enum held_key_kind {
     HELD_KEY_LEASE,
@@ -20,7 +20,7 @@ struct held_key_grant {
     uint64_t token;
     uint64_t ttl_ms;
     bool is_final; /* true if the lease is not re-established should the cluster lose it */
-    int news_fd;   /* an eventfd that becomes readable when the lease is lost; -1 for a marker */
+    struct lease_news *news;
 };
 
 struct held_key;
@@ -39,12 +39,6 @@ bool held_key_obtain(struct held_key *held, struct held_key_grant *out_grant,
 /* Returns when the lease of the struct held_key `ctx` expires, or 0 if it is lost. Prints a
  * notice once if it has been re-established under a new token. Only for a running command. */
 uint64_t held_key_until_ns(void *ctx);
-
-/* Asks the node whether a `take` has ended the lease. Returns false if no answer comes. */
-bool held_key_was_taken(struct held_key *held);
-
-/* Prints why the lease was lost, if that is known. It asks the node: stop the command first. */
-void held_key_explain_loss(struct held_key *held);
 
 /* Releases what is left of a lost lease, and prepares the next held_key_obtain(), which asks no
  * earlier than `again_ns` and does not give up on a node that is down. */
