@@ -14,6 +14,10 @@ type Options struct {
 	// TTL is how long the lease lasts without a renewal, and so how long others wait after its
 	// holder has died: 10 ms to 24 h, or 0 for 30 s. Failover needs 10 s or more.
 	TTL time.Duration
+	// MaxHold is the longest time that a lock is held, counted from its grant: at least 10 ms, or 0
+	// for no limit. The lock is then lost with the cause max_hold, and released. A longer TTL is cut
+	// to about MaxHold and a second, so that a paused process frees the key too.
+	MaxHold time.Duration
 	// Meta is up to 1 KiB that others can read with the lease.
 	Meta []byte
 	// Shared asks for a read lock. It admits other read locks, and no plain lock on the key.
@@ -67,6 +71,11 @@ func (o *Options) apply(r *request) error {
 	switch {
 	case r.ttl < 10*time.Millisecond || r.ttl > 24*time.Hour:
 		return errorf(ErrInvalid, "TTL must be 10ms to 24h (got %v); it is a time.Duration, such as 30*time.Second", r.ttl)
+	case o.MaxHold != 0 && o.MaxHold < 10*time.Millisecond:
+		return errorf(ErrInvalid,
+			"MaxHold must be at least 10ms, or 0 for no limit (got %v); it is a time.Duration, such as 5*time.Minute", o.MaxHold)
+	case o.MaxHold != 0 && r.method != "acquire":
+		return errorf(ErrInvalid, "only Lock, TryLock, Do and Campaign take a MaxHold (got %v)", o.MaxHold)
 	case o.Grace != 0 && r.method != "claim":
 		return errorf(ErrInvalid, "only Claim and Teardown take a Grace (got %v)", o.Grace)
 	case o.Shared && o.Limit != 0 || o.Weight != 0 && o.Limit == 0:
@@ -79,6 +88,10 @@ func (o *Options) apply(r *request) error {
 		r.key, r.permits = r.owner, slices.Insert(slices.Clone(r.permits), i, own)
 	case r.key == "" && len(r.permits) > 0:
 		r.key = r.owner
+	}
+	if o.MaxHold != 0 && o.MaxHold < r.ttl {
+		// A holder relies on 99% of a TTL, which also has to cover the time that the grant takes.
+		r.ttl = min(r.ttl, o.MaxHold*100/99+time.Second)
 	}
 	if len(r.meta) > metaMax || len(r.permits) > permitsMax {
 		return errorf(ErrInvalid, "a lease has at most %d bytes of Meta and %d permits (got %d and %d)",
