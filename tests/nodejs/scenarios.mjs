@@ -17,6 +17,7 @@ const connect = (options) =>
   new Tenure({ urls, tokenFile, ca: readFileSync(tokenFile), ...options });
 const times = (count, run) => Promise.all(Array.from({ length: count }, (_, i) => run(i)));
 const busy = { name: "KeyBusy" };
+const overLimit = { name: "LeaseLost", cause: "max_hold" };
 
 let dials = 0;
 const dial = tls.connect;
@@ -345,9 +346,67 @@ await {
   },
 
   async unknown_options() {
-    await times(2, () => connect({ ns: "billing" }).hold("job", () => {}, { wait: 1 }));
-    assert.deepEqual(warnings, ["new Tenure ignores the unknown option ns",
-      "hold ignores the unknown option wait"]);
+    const tenure = connect(), typo = { nameSpace: "billing" };
+    const refusal = { name: "TypeError", code: "INVALID", message: /has no option nameSpace/ };
+    assert.throws(() => connect(typo), refusal);
+    await assert.rejects(tenure.hold("job", assert.fail, typo), refusal);
+    await assert.rejects(tenure.acquire("job", typo), refusal);
+    await assert.rejects(tenure.acquire("job", { permits: [{ key: "all", ...typo }] }), refusal);
+    await assert.rejects(tenure.holder("job", typo), refusal);
+    await assert.rejects(tenure.observe("job", assert.fail, typo), refusal);
+    await assert.rejects(tenure.hold("job", assert.fail, 5000), /must be an object/);
+    assert.equal(await tenure.holder("job"), null);
+  },
+
+  // The work hangs until a rival has the key. The first holder has waited for more than its limit.
+  async max_hold() {
+    const tenure = connect({ ttlMs: 3600000 });
+    const kinds =
+      [{ maxHoldMs: 300 }, { maxHoldMs: 300, limit: 1 }, { maxHoldMs: 2500, ttlMs: 2000 }];
+    await times(kinds.length, async (i) => {
+      const key = `job/${i}`, { limit, maxHoldMs } = kinds[i];
+      const before = await tenure.acquire(key, { limit });
+      let freedAt = Infinity;
+      const ended = assert.rejects(tenure.hold(key, async ({ token, signal, isHeld }) => {
+        await tenure.hold(key, () => assert.ok(signal.aborted && !isHeld()), { limit });
+        assert.ok(performance.now() - freedAt >= maxHoldMs, "the lease has ended early");
+        if (limit) return;
+        const { ended } = await post("describe", { key, why_token: token });
+        assert.equal(ended[0].cause, "released");
+      }, kinds[i]), overLimit);
+      await sleep(600);
+      freedAt = performance.now();
+      await before.release();
+      await ended;
+    });
+    for (const maxHoldMs of [0, -1, 9, 10.5, NaN, "300", null]) {
+      await assert.rejects(tenure.acquire("job", { maxHoldMs }), /RangeError: maxHoldMs must/);
+    }
+  },
+
+  // The node frees the key by itself, since a blocked event loop can send no release.
+  async max_hold_blocked() {
+    const tenure = connect({ ttlMs: 3600000 });
+    const lock = await tenure.acquire("job", { maxHoldMs: 200 });
+    assert.equal((await tenure.holder("job")).ttl_ms, 1203);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1300);
+    assert.ok(!lock.isHeld());
+    await assert.rejects(lock.release(), overLimit);
+  },
+
+  async max_hold_in_outage() {
+    let isDown = false;
+    const tenure = connect({ urls: await proxy(() => isDown ? [503, ""] : undefined) });
+    const lock = await tenure.acquire("job", { maxHoldMs: 500 });
+    isDown = true;
+    await once(lock.signal, "abort");
+    await sleep(300);
+    isDown = false;
+    await connect().hold("job", async ({ isHeld }) => {
+      assert.ok(!lock.isHeld());
+      await assert.rejects(lock.release(), overLimit);
+      assert.ok(isHeld());
+    });
   },
 
   async variable() {

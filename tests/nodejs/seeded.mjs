@@ -5,6 +5,8 @@ import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import http from "node:http";
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import { performance } from "node:perf_hooks";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -40,6 +42,10 @@ async function slowProxy(delayMs) {
   await once(server.listen(0, "127.0.0.1"), "listening");
   return Object.assign(proxy, { url: `http://127.0.0.1:${server.unref().address().port}` });
 }
+
+// The client would take a clock that a test has set back for a suspend, if the uptime went on.
+os.uptime = () => 0;
+syncBuiltinESMExports();
 
 // Asks the lock with the clock set to `ms`. A lock that then says no stays lost.
 function isHeldAt(lock, ms) {

@@ -72,15 +72,17 @@ def case_nodejs_failures(name):
     "stale_observer", "crowd", "abort_in_outage", "bad_handlers", "rare_yields", "fake_timers",
     "only_v1", "handle", "own_ttl", "semaphore", "released_by_operator", "error_details",
     "partial_token", "partial_root", "signal_listeners", "expired_tickets", "late_ticket",
-    "lone_waiter", "mixed_line", "leaving_line", "roomy_semaphore"])
+    "lone_waiter", "mixed_line", "leaving_line", "roomy_semaphore", "max_hold",
+    "max_hold_blocked", "max_hold_in_outage"])
 def case_nodejs_programs(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()
 
 
-def case_nodejs_units():
+@pytest.mark.parametrize("file", ["units.mjs", "suspend.mjs"])
+def case_nodejs_units(file):
     needs("node")
-    done = subprocess.run(["node", "--test-reporter=tap", ROOT / "tests/nodejs/units.mjs"],
+    done = subprocess.run(["node", "--test-reporter=tap", ROOT / "tests/nodejs" / file],
                           stdout=subprocess.PIPE, text=True, check=False, timeout=60)
     check(done.returncode == 0 and "\n# skipped 0\n" in done.stdout
           and "\n# pass 0\n" not in done.stdout, f"not all have passed:\n{done.stdout}")

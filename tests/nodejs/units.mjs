@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { once, setMaxListeners } from "node:events";
 import http from "node:http";
+import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
+import os from "node:os";
 import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 
@@ -27,6 +29,10 @@ async function poolOf(...statuses) {
   }));
   return new Pool(urls, new Credentials(), () => {});
 }
+
+// The client would take a clock that a test has set back for a suspend, if the uptime went on.
+os.uptime = () => 0;
+syncBuiltinESMExports();
 
 // Stops the client's clock for this test. Timers still run in real time.
 function stopClock(t) {

@@ -1,8 +1,8 @@
 // One HTTP connection to a node.
 import * as http from "node:http";
 import * as https from "node:https";
-import { performance } from "node:perf_hooks";
 import { text } from "node:stream/consumers";
+import { clockMs } from "./clock.mjs";
 import { quote } from "./reply.mjs";
 import { after, clearTimeout } from "./timers.mjs";
 
@@ -16,7 +16,7 @@ export class Connection {
   #request;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
-  dialedAt = performance.now();
+  dialedAt = clockMs();
   isClosed = false;
   hidesReadiness = false; // a proxy refuses the probe, but may pass calls on
 

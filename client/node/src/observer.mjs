@@ -1,6 +1,6 @@
 // Follows a key's lease over a stream of events, and moves on from a node that falls behind.
-import { performance } from "node:perf_hooks";
 import { createInterface } from "node:readline";
+import { clockMs } from "./clock.mjs";
 import { asError, errorOf } from "./errors.mjs";
 import { readReply } from "./reply.mjs";
 import { backoff, clearTimeout, setTimeout, sleep } from "./timers.mjs";
@@ -68,7 +68,7 @@ export class Observer {
           if (event.leases) yield (seen.lease = event.leases[0]);
         }
       } catch (error) {
-        const { code } = Object(error), now = performance.now();
+        const { code } = Object(error), now = clockMs();
         if (code === "DENIED") deniedSince = Math.min(deniedSince, now);
         if (code === "DENIED" && now - deniedSince > this.#ttlMs) throw error;
         if (code === "INVALID") throw error;

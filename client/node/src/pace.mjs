@@ -1,5 +1,5 @@
 // Limits how often a client dials while nodes fail.
-import { performance } from "node:perf_hooks";
+import { clockMs } from "./clock.mjs";
 import { ANSWER_MS, backoff } from "./timers.mjs";
 
 const DIALS_MAX = 64; // in any second after a call has failed
@@ -15,12 +15,12 @@ export class Pace {
   searchAt = -Infinity; // the earliest start of the next search
 
   noteFailure() {
-    this.#failedAt = performance.now();
+    this.#failedAt = clockMs();
   }
 
   // Callers that give up at once would otherwise start a search each.
   noteSearch() {
-    this.searchAt = performance.now() + backoff(10, this.#vainCount++, 250);
+    this.searchAt = clockMs() + backoff(10, this.#vainCount++, 250);
   }
 
   noteAnswer() {
@@ -33,7 +33,7 @@ export class Pace {
    * @param {boolean} isUrgent
    */
   admit(isUrgent) {
-    const now = performance.now();
+    const now = clockMs();
     const oldest = this.#dials.at(isUrgent ? -URGENT_DIALS_MAX : -DIALS_MAX) ?? -Infinity;
     if (now - this.#failedAt < ANSWER_MS && now - oldest < 1000) return false;
     if (this.#dials.push(now) > URGENT_DIALS_MAX) this.#dials.shift();

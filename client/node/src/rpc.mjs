@@ -1,5 +1,5 @@
 // Repeats a call until a node decides it.
-import { performance } from "node:perf_hooks";
+import { clockMs } from "./clock.mjs";
 import { asError, errorOf, withHint } from "./errors.mjs";
 import { isDefinite, readReply } from "./reply.mjs";
 import { ATTEMPT_MS, after, backoff, clearTimeout, setTimeout } from "./timers.mjs";
@@ -77,7 +77,7 @@ export class Rpc {
         clearTimeout(timer);
         const isOvertaken = reply.error?.status === "OVERTAKEN";
         const pauseMs = isOvertaken ? 0 : backoff(100, failures++, pauseMsMax / 2);
-        timer = after(reply.sent + pauseMs - performance.now(), () => attempt().catch(fail));
+        timer = after(reply.sent + pauseMs - clockMs(), () => attempt().catch(fail));
         if (isOvertaken) return;
         session.failure = errorOf(verb, reply);
         if (reply.status === 401) withHint(session.failure, this.#credentials.fault);
@@ -107,7 +107,7 @@ export class Rpc {
     }, timeout_ms + 1000).unref();
     const body = JSON.stringify({ ...session.names, index: session.index, timeout_ms, ...params });
     /** @type {Reply} */
-    const reply = { status: 0, sent: performance.now(), outcomes: [] };
+    const reply = { status: 0, sent: clockMs(), outcomes: [] };
     session.unanswered++;
     if (verb === "release") session.unansweredReleases++;
     const attempt = { hangUp: isTry ? () => {} : connection.close };

@@ -1,5 +1,5 @@
 // Limits how many calls are under way.
-import { performance } from "node:perf_hooks";
+import { clockMs } from "./clock.mjs";
 import { Alarm } from "./timers.mjs";
 
 // A semaphore that serves its callers in order of arrival.
@@ -48,7 +48,7 @@ export class Slots {
       await (slot.isGranted || alarm.sleep(signal));
       signal.throwIfAborted();
       const result = await task();
-      this.succeededAt = performance.now();
+      this.succeededAt = clockMs();
       return result;
     } finally {
       slot.release();

@@ -1,5 +1,5 @@
 // Decides when a call asks for its key, and whether it then waits at a node or polls.
-import { performance } from "node:perf_hooks";
+import { clockMs } from "./clock.mjs";
 import { lineOf } from "./lines.mjs";
 import { Alarm, jitter, sleep } from "./timers.mjs";
 
@@ -57,7 +57,7 @@ export class Waiter {
   async nextTurn(signal) {
     for (;;) {
       signal.throwIfAborted();
-      const now = performance.now(), restMs = this.#until - now;
+      const now = clockMs(), restMs = this.#until - now;
       if (restMs <= 0) return 0;
       if (this.hasSlot) return this.#beginWait();
       // A free key needs no slot, so the first of a line asks for one only after a refusal.
@@ -71,7 +71,7 @@ export class Waiter {
 
   /** @param {number} aheadCount how many older tickets wait for the key that had no room */
   noteRefusal(aheadCount = 0) {
-    const now = performance.now(), { first } = this.#slots;
+    const now = clockMs(), { first } = this.#slots;
     this.#poll = void this.#poll?.release();
     this.#wait ??= first.request(this.#alarm.ring);
     // The pause grows with the waiters that poll or are ahead, as far as the ticket allows. One
@@ -86,7 +86,7 @@ export class Waiter {
       this.#wait ??= this.#slots.follower.request(this.#alarm.ring);
     } else if (!this.#isFirst) {
       this.#isFirst = true;
-      if (this.#wait) this.#movedUpAt = performance.now();
+      if (this.#wait) this.#movedUpAt = clockMs();
       if (!this.hasSlot) this.#wait = void this.#wait?.release();
       this.#alarm.ring();
     }
@@ -101,8 +101,8 @@ export class Waiter {
   // A node refuses a key that is being torn down at once, so waits begin at least 100 ms apart.
   async #beginWait() {
     this.#poll = void this.#poll?.release();
-    if (performance.now() < this.#mayWaitAt) await sleep(100);
-    const now = performance.now();
+    if (clockMs() < this.#mayWaitAt) await sleep(100);
+    const now = clockMs();
     this.#mayWaitAt = now + 100;
     return Math.ceil(Math.max(1, Math.min(this.#roundMs, this.#until - now)));
   }
