@@ -98,7 +98,7 @@ class LockLostError(TenureError):
 
     ``cause`` is "taken" (by the owner ``taker``), "expired", "purged", "released", "settled" or
     "restored"; "unreachable" if no node renewed it in time; "paused" if this process or its event
-    loop did not run; None if it is not known.
+    loop did not run; "max_hold" if it was held for ``max_hold_ms``; None if it is not known.
     """
 
     code = "LOCK_LOST"

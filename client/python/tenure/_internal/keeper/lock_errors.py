@@ -64,7 +64,9 @@ async def lost_error(
                 if cause is None or end.get("cause") not in ("expired", "released"):
                     cause, taker = (str(end.get(name, "")) or None for name in ("cause", "taker"))
     why = "it was not renewed within its TTL"
-    if answer is not None:
+    if cause == "max_hold":
+        why = "it was held for max_hold_ms"
+    elif answer is not None:
         why = f"{answer.holder.owner} has it now" if answer.holder else "it expired or was removed"
     message = (
         f"the lock on {key!r} (token {row.token}) was lost before its release: {why}; "
