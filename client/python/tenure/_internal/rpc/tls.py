@@ -7,9 +7,10 @@ write to a broken connection raises no SIGPIPE.
 from __future__ import annotations
 
 import ssl
-from typing import cast
+from typing import Any, cast
 
 _RECORD_LEN = 16 * 1024  # the most plaintext in one TLS record
+_FILLER = b"\xc1" * _RECORD_LEN  # MessagePack never uses this byte as a type
 
 
 class TlsStream:
@@ -23,7 +24,7 @@ class TlsStream:
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         # ``SSLObject.read`` is Python code around the inner one. A signal handler that raised
         # there would drop a decrypted reply, and the client could not release its grant.
-        inner = getattr(self._tls, "_sslobj", self._tls)
+        inner: Any = getattr(self._tls, "_sslobj", self._tls)
         self._read, self._write = inner.read, inner.write
 
     def shake_hands(self) -> bytes | None:
@@ -46,8 +47,22 @@ class TlsStream:
         """Appends each whole record that was fed, and an empty piece if the peer has ended TLS."""
         try:
             while self._incoming.pending:
-                pieces.extend(map(self._read, (_RECORD_LEN,)))
+                self._read_record(pieces)
                 if not pieces[-1]:
                     return
         except ssl.SSLWantReadError:
             pass
+
+    def _read_record(self, pieces: list[bytes]) -> None:
+        """``ssl`` runs signal handlers after it has decrypted a record, and drops its result if one
+        raises. The buffer keeps the record, though not its length. So the reader then gets the
+        whole buffer: it delivers the replies, and ends the connection at the filler."""
+        buffer = bytearray(_FILLER)
+        lengths: list[int] = []
+        try:
+            lengths.extend(map(self._read, (_RECORD_LEN,), (buffer,)))
+        finally:  # It has no call, at which a handler could run.
+            if lengths:
+                pieces += (b"" + buffer[: lengths[0]],)
+            elif buffer != _FILLER:
+                pieces += (b"" + buffer,)
