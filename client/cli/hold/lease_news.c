@@ -1,3 +1,4 @@
+/* The keeper's thread writes the atomic fields, and the main thread does all else. */
 #include "client/cli/hold/lease_news.h"
 
 #include <poll.h>
