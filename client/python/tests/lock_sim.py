@@ -9,7 +9,8 @@ the clock is about to move, these promises are checked against the node's table:
 3. Each loss is told, and the release of a lost lease raises.
 4. A lease that its program has let go of is gone within two TTLs after the cluster serves again.
 5. Nothing crashes or hangs, and nothing is left at the end.
-6. The flags of each lease agree with `lock_sim_states`.
+6. No release ends a lease whose holder still works. It may only tell the holder of a loss.
+7. The flags of each lease agree with `lock_sim_states`.
 
 This runs the seeds from 0 to 9,999, and prints the history of the first that fails:
 
@@ -34,7 +35,7 @@ from lock_sim_programs import TTLS_MS, DrawnLock, Job, sleep_ms
 from lock_sim_states import check_flags
 from tenure import Kind
 from tenure._internal.keeper import lock_errors
-from tenure._internal.keeper.acquisition import Acquisition
+from tenure._internal.keeper.acquisition import _IN_DOUBT, Acquisition
 from tenure._internal.keeper.renewer import _renewers, held_rows
 from tenure._internal.rpc.process import private_random
 from virtual_time import NS_PER_MS, World
@@ -144,8 +145,12 @@ class History(World):
         await run_jobs(jobs, note_refusals, *rest)
 
     async def release(self, core, release=Acquisition.release):
-        """Notes a release that hides a loss. Its caller is inside the product, which may catch."""
+        """Notes a release that hides a loss, or ends a working holder's lease.
+        Its caller is inside the product, which may catch."""
         is_lost = not core.is_ending and not core.is_valid() and core.token not in self.leases()
+        hold = self.holds.get(core.token)
+        if hold and hold.left_ms is None and core.is_valid() and core.token in self.leases():
+            self.reported.append(AssertionError(f"a release ends the lease of {hold.name}"))
         await release(core)
         if is_lost:
             self.reported.append(AssertionError("the release of a lost lease does not raise"))
@@ -180,7 +185,7 @@ class History(World):
         for token, hold in self.holds.items():
             assert hold.on_lost_calls <= 1, f"{hold.name} got on_lost twice"
             core = hold.lease._core
-            assert core.is_covered or not (core.is_ending and core.holds()), (
+            assert not (core.is_ending and core.holds()), (
                 f"{hold.name} holds after its release has begun")
             if hold.left_ms is None:
                 self.check_working(hold, leases.get(token))
@@ -191,6 +196,8 @@ class History(World):
     def check_working(self, hold, listed):
         core = hold.lease._core  # `hold.lease.holds()` would count as the program's question.
         believed_ms = (core.until_ns - self.now_ns) / NS_PER_MS
+        # After another holder's loss, a release may leave this lease to expire.
+        hold.may_be_lost |= core.deadline_cause == _IN_DOUBT
         if core.token in self.robbed:
             is_overdue = self.ms > self.robbed[core.token] + hold.ttl_ms
             assert not (is_overdue and core.holds()), f"{hold.name} does not notice its loss"

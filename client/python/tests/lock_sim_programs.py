@@ -82,15 +82,19 @@ class Job:
     def lock(self):
         return self.drawn.shared if self.is_shared else self.drawn.new()
 
+    def releaser(self, lock, lease):
+        """The `Lock` wherever it may release."""
+        return lease if self.drawn.kind in ("semaphore", "read lock") else lock
+
     @contextlib.contextmanager
     def working(self, lease):
         """The program relies on the lease in this block, and lets go of it right afterwards."""
-        self.hold = Hold(self.name, lease, self.drawn.ttl_ms, self.drawn.on_lost is not None)
-        self.history.add(self.hold)
+        hold = self.hold = Hold(self.name, lease, self.drawn.ttl_ms, self.drawn.on_lost is not None)
+        self.history.add(hold)
         try:
             yield
         finally:
-            self.hold.left_ms = self.history.ms
+            hold.left_ms = self.history.ms
             self.note("lets go")
 
     async def work(self, may_go_on=lambda: True):
@@ -134,7 +138,7 @@ async def never_asks(job, lock):
             job.works_on_after_on_lost()
             await job.work()
     finally:
-        await lock.release()
+        await job.releaser(lock, lease).release()
 
 
 async def leaves_the_asking_to_a_monitor(job, lock):
@@ -167,7 +171,7 @@ async def releases_if_it_holds(job, lock):
             await job.work(lease.holds)
     finally:
         if lease.holds():
-            await job.draw.choice([lease, lock]).release()
+            await job.draw.choice([lease, job.releaser(lock, lease)]).release()
 
 
 async def releases_if_locked(job, lock):
@@ -180,7 +184,7 @@ async def releases_if_locked(job, lock):
             must_release = job.drawn.kind == "semaphore" or await lock.locked()
     finally:
         if must_release:
-            await lock.release()
+            await job.releaser(lock, lease).release()
 
 
 async def walks_away_on_lost(job, lock):
@@ -216,11 +220,38 @@ async def gives_its_release_little_time(job, lock):
                 await job.work(lease.holds)
         finally:
             job.history.loop.call_later(job.draw.choice([0, 0.005]), asyncio.current_task().cancel)
-            await job.draw.choice([lease, lock]).release()
+            await job.draw.choice([lease, job.releaser(lock, lease)]).release()
+
+
+async def acquires_and_releases_in_other_tasks(job, lock):
+    lease = await asyncio.create_task(lock.acquire())
+    try:
+        with job.working(lease):
+            await job.work(lease.holds)
+    finally:
+        await asyncio.create_task(job.releaser(lock, lease).release())
+
+
+async def acquires_for_one_holder_and_releases_for_another(job, lock):
+    first, second = await lock.acquire(), None
+    with contextlib.ExitStack() as second_work:
+        try:
+            with job.working(first):
+                await job.work(first.holds)
+                if not first.holds() and (second := await lock.acquire(blocking=False)):
+                    second_work.enter_context(job.working(second))
+        finally:
+            with contextlib.suppress(LockLostError):
+                await job.releaser(lock, first).release()
+        if second:
+            await job.work(second.holds)
+    if second:
+        await job.releaser(lock, second).release()
 
 
 PROGRAMS = (
     uses_a_block, uses_an_exit_stack, never_asks, leaves_the_asking_to_a_monitor,
     pauses_until_it_holds, releases_if_it_holds, releases_if_locked, walks_away_on_lost,
     acquires_again_beside_a_monitor, gives_its_release_little_time,
+    acquires_and_releases_in_other_tasks, acquires_for_one_holder_and_releases_for_another,
 )

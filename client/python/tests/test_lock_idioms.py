@@ -11,42 +11,6 @@ import pytest
 
 import tenure
 from keeper_bed import LONG_MS
-from test_aio import on_loop
-
-
-def test_a_block_that_lets_go_and_acquires_again_releases_at_its_end(client):
-    def let_others_in():
-        lock.release()
-        assert not lock.locked()
-        return lock.acquire()
-
-    lock = client.lock("box", ttl_ms=LONG_MS)
-    with lock:
-        assert let_others_in().holds() and let_others_in().holds()
-    assert not lock.locked()
-
-
-@on_loop
-async def test_an_async_block_that_acquires_again_releases_at_its_end(client, _):
-    lock = client.lock("box", ttl_ms=LONG_MS)
-    async with lock:
-        await lock.release()
-        await lock.acquire()
-    assert not await lock.locked()
-
-
-def test_a_block_that_has_let_go_leaves_another_callers_lease_alone(client):
-    def let_go():
-        with lock:
-            lock.release()
-            yield
-
-    lock = client.lock("box", ttl_ms=LONG_MS)
-    block = let_go()
-    next(block)
-    lease = lock.acquire()
-    assert list(block) == [] and lease.holds()
-    lease.release()
 
 
 def wrapped(function, use=lambda result: result):

@@ -129,10 +129,9 @@ async def test_it_is_freed_for_a_job_that_acquires_again_beside_a_monitor(
 @pytest.mark.parametrize("fault", Fault)
 @pytest.mark.parametrize("ending", ["returns", "is cancelled", "meets a blocked loop"])
 async def test_it_is_freed_however_the_release_fails(world, new_lock, fault, ending):
-    lock = new_lock()
-    await lock.acquire()
+    lease = await new_lock().acquire()
     world.node.fault = lambda method: fault if method == "release" else None
-    release = asyncio.create_task(lock.release())
+    release = asyncio.create_task(lease.release())
     await asyncio.sleep(0)
     if ending == "is cancelled":
         release.cancel()
@@ -234,18 +233,6 @@ async def test_it_is_kept_for_a_worker_whose_dispatcher_waits_again(world, new_l
     await check_kept(world, lease)
 
 
-@pytest.mark.parametrize("is_told", [False, True])
-async def test_an_unnamed_release_leaves_the_other_holder_a_renewed_place(world, is_told):
-    semaphore = world.client().semaphore("box", limit=2, ttl_ms=TTL_MS)
-    stays, leaves = [await asyncio.create_task(semaphore.acquire()) for _ in range(2)]
-    await outage(world, leaves, *[stays] * is_told)
-    await pass_ttls(0.3)
-    await asyncio.create_task(semaphore.release())
-    if is_told:
-        assert stays.holds()
-    assert len(await tokens_after(world, 4)) == 1 and stays.holds()
-
-
 async def test_a_dispatcher_that_waits_for_a_place_leaves_its_workers_theirs(world):
     semaphore = world.client().semaphore("box", limit=2, ttl_ms=TTL_MS)
     leases = [await semaphore.acquire() for _ in range(2)]
@@ -253,23 +240,3 @@ async def test_a_dispatcher_that_waits_for_a_place_leaves_its_workers_theirs(wor
     await asyncio.gather(*map(pause_until_held, leases))
     assert not await semaphore.acquire(blocking=False)
     assert len(await tokens_after(world, 4)) == 2
-
-
-async def test_a_block_acquires_again_after_its_task_has_ended_and_another_lock_is_lost(world):
-    async def stream():
-        async with lock:
-            yield
-            await lock.release()
-            yield await lock.acquire()
-
-    async def step():
-        return await anext(steps, None)
-
-    gc.collect()  # The lost leases of earlier tests would hide the fault.
-    lock, steps = world.client().lock("box", ttl_ms=10 * TTL_MS), stream()
-    other = await world.client().lock("other", ttl_ms=TTL_MS).acquire()
-    await asyncio.create_task(step())
-    await outage(world, other)
-    assert (await asyncio.create_task(step())).holds()
-    await asyncio.create_task(step())
-    assert await tokens_after(world, 2) == []

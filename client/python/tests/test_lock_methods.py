@@ -29,13 +29,13 @@ def by_exit_stack(lock):
         yield stack.enter_context(lock)
 
 
-def by_methods(lock):
-    yield lock.acquire()
-    lock.release()
+def by_lease(lock):
+    yield (lease := lock.acquire())
+    lease.release()
 
 
 @pytest.mark.parametrize("loser_ends_first", [True, False])
-@pytest.mark.parametrize("hold", [by_with, by_exit_stack, by_methods])
+@pytest.mark.parametrize("hold", [by_with, by_exit_stack, by_lease])
 def test_a_generator_releases_only_its_own_lease(client, hold, loser_ends_first):
     lock = client.lock("box", ttl_ms=LONG_MS)
     loser, holder = hold(lock), hold(lock)
@@ -88,9 +88,6 @@ def test_it_has_the_methods_of_a_threading_lock(client):
     in_threads(1, lambda _: lock.release())
     with pytest.raises(RuntimeError):
         lock.release()
-    with other:
-        other.release()
-        assert not lock.locked()
     for wrong in ({"timeout": -2}, {"timeout": "1"}, {"blocking": False, "timeout": 1}):
         with pytest.raises(InvalidError, match="timeout"):
             lock.acquire(**wrong)

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from lock_sim import run_seed
-from lock_sim_states import check_flags
 
 pytestmark = pytest.mark.pure
 
@@ -29,18 +28,6 @@ async def test_the_clock_stops_at_a_timer_that_the_node_sets(world):
 
 def test_a_late_reply_to_a_waiter_is_not_skipped():
     run_seed(7010549)
-
-
-async def test_the_flags_agree_after_a_release_that_may_mean_either_lease(world):
-    """No drawn program releases for another task."""
-    semaphore = world.client().semaphore("a", limit=2, ttl_ms=300)
-    leases = await asyncio.gather(semaphore.acquire(), semaphore.acquire())
-    rows = [lease._core for lease in leases]
-    for covered in (1, 0):
-        await semaphore.release()
-        assert sum(row.is_covered for row in rows) == covered
-        for row in rows:
-            check_flags(row)
 
 
 def test_a_seed_repeats_its_history():

@@ -15,22 +15,16 @@ from typing import Any
 from tenure._internal.keeper.callers import BoundExit, Caller
 
 
-class _UntaggedCaller(Caller):
-    def _is_plain_statement(self) -> bool:
-        """The trial leaves the frames of the program alone."""
-        return True
-
-
 class _Trial:
     """A context manager of both kinds that is entered as a lock is, and counts its bound exits."""
 
     bound_count = 0
 
     def __enter__(self) -> None:
-        self._caller = _UntaggedCaller(self, entering=self)
+        self._caller = Caller(self, entering=self)
 
     async def __aenter__(self) -> None:
-        self._caller = _UntaggedCaller(self, entering=self)
+        self._caller = Caller(self, entering=self)
 
     def _exit(self, *_: object, _block: Caller | None = None) -> None:
         self.bound_count += _block is self._caller
