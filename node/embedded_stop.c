@@ -85,7 +85,8 @@ struct embedded_stop *embedded_stop_create(const struct io *io, const char *sock
                    "%016" PRIx64 ":%d:", atomic_load(&process_nonce), (int)stop->pid);
     char owner[sizeof stop->prefix + 16];
     (void)snprintf(owner, sizeof owner, "%s%u", stop->prefix, atomic_fetch_add(&node_serial, 1));
-    const struct tenure_options options = {.socket = socket, .owner = owner};
+    const struct tenure_options options = {
+        .socket = socket, .ns = TENURE_NAMESPACE_DEFAULT, .owner = owner};
     if (client_create_with(io, &options, &stop->joint.client, NULL) != TENURE_ERROR_NONE) {
         on_release(&stop->host);
         return NULL;

@@ -4,7 +4,6 @@ package tenure_test
 
 import (
 	"errors"
-	"log/slog"
 	"strings"
 	"testing"
 
@@ -12,8 +11,8 @@ import (
 	"tenure.invalid/tenure/tenuretest"
 )
 
-func TestNamespaceVariableIsNotIgnored(t *testing.T) {
-	t.Setenv("TENURE_TOKEN", "7") // as under a `tenure hold` that has inherited the variable
+func TestNamespaceVariableOfHoldIsRefused(t *testing.T) {
+	t.Setenv("TENURE_NAMESPACE_OPTION", "billing")
 	t.Setenv("TENURE_NAMESPACE", "billing")
 	_, err := tenure.New(tenure.Config{})
 	if !errors.Is(err, tenure.ErrInvalid) || !strings.Contains(err.Error(), `set Config.Namespace to "billing"`) {
@@ -28,19 +27,16 @@ func TestNamespaceVariableIsNotIgnored(t *testing.T) {
 	}
 }
 
-func TestNamespaceVariableUnderHoldIsOnlyReported(t *testing.T) {
-	t.Setenv("TENURE_NAMESPACE_OPTION", "billing")
-	for _, row := range []struct {
-		variable, namespace string
-		warnings            int
-	}{{"billing", "", 1}, {"billing", "default", 0}, {"billing", "billing", 0}, {"default", "", 0}, {"", "", 0}} {
-		t.Setenv("TENURE_NAMESPACE", row.variable)
-		var log strings.Builder
-		c, err := tenure.New(tenure.Config{Namespace: row.namespace, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+func TestNamespaceVariableIsObeyed(t *testing.T) {
+	n := newNode(t)
+	t.Setenv("TENURE_NAMESPACE", "billing")
+	for given, used := range map[string]string{"": "billing", "shop": "shop"} {
+		c, err := tenure.New(tenure.Config{Address: n.socket(), Namespace: given})
 		must(t, err)
-		c.Close()
-		if strings.Count(log.String(), "ignores TENURE_NAMESPACE") != row.warnings {
-			t.Errorf("%+v: the log has %q", row, log.String())
+		defer c.Close()
+		lock(t, c, "report", none)
+		if listed := n.run(t, "list", "--namespace", used); !strings.Contains(string(listed), "report") {
+			t.Errorf("%s has %q", used, listed)
 		}
 	}
 }

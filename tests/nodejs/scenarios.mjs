@@ -412,13 +412,11 @@ await {
   async variable() {
     for (process.env.TENURE_NAMESPACE of ["", "default"]) connect();
     process.env.TENURE_NAMESPACE = "billing";
+    await assert.rejects(connect().hold("report", () => {}, { waitMs: 0 }), busy);
+    await connect({ namespace: "default" }).hold("report", () => {});
+    process.env.TENURE_NAMESPACE_OPTION = "billing"; // as under `tenure hold --namespace`
     assert.throws(connect, { name: "TypeError", message: /namespace to "billing".* to "default"/ });
     await connect({ namespace: "default" }).hold("report", () => {});
-    assert.deepEqual(warnings, []);
-    process.env.TENURE_NAMESPACE_OPTION = "billing"; // as under `tenure hold --namespace`
-    await times(2, () => connect().hold("report", () => {}));
-    assert.equal(warnings.length, 1);
-    assert.match(warnings[0], /TENURE_NAMESPACE=billing/);
   },
 
   async wait_limit() {

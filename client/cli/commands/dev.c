@@ -478,7 +478,8 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         return false;
     }
     hide_from_git(node->directory, "*", "data");
-    struct tenure_options options = {.socket = node->socket, .deadline_ms = WRITE_MS_MAX};
+    struct tenure_options options = {
+        .socket = node->socket, .ns = TENURE_NAMESPACE_DEFAULT, .deadline_ms = WRITE_MS_MAX};
     struct tenure_failure failure;
     if (tenure_client_create(&options, &node->client, &failure) != TENURE_ERROR_NONE) {
         complain(node->socket, failure.message);

@@ -433,6 +433,23 @@ UNIT(test_client__a_call_is_cancelled_while_it_is_sent)
     fake_folder_remove(folder);
 }
 
+UNIT(test_client__a_namespace_variable_demands_the_option)
+{
+    struct tenure_client *client = NULL;
+    struct tenure_failure failure;
+    assert_int_equal(setenv("TENURE_NAMESPACE", "billing", 1), 0);
+    assert_int_equal(tenure_client_create(NULL, &client, &failure), TENURE_ERROR_INVALID);
+    assert_non_null(strstr(failure.message, "set the option ns"));
+    assert_non_null(strstr(failure.message, "where they are"));
+    const struct tenure_options options = {.ns = "default"};
+    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    tenure_client_destroy(client);
+    assert_int_equal(setenv("TENURE_NAMESPACE", "default", 1), 0);
+    assert_int_equal(tenure_client_create(NULL, &client, NULL), TENURE_ERROR_NONE);
+    tenure_client_destroy(client);
+    assert_int_equal(unsetenv("TENURE_NAMESPACE"), 0);
+}
+
 UNIT(test_client__what_it_is_made_of_is_checked)
 {
     char path[200];
