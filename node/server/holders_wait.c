@@ -1,3 +1,4 @@
+/* Demands the option --wait-for-holders, and does its wait. */
 #include "node/server/holders_wait.h"
 
 #include <errno.h>
@@ -6,6 +7,7 @@
 
 #include "fsm/base/duration.h"
 #include "fsm/base/units.h"
+#include "raft/recovery/recovery.h"
 
 #define DEMAND                                                                                     \
     "a program may still hold a lease that this data lacks. Stop every old node, and add "         \

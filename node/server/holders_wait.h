@@ -8,7 +8,7 @@
 
 #include <stdint.h>
 
-#include "raft/fsck/fsck.h"
+struct disk_detail;
 
 /* Writes the refusal of a command without --wait-for-holders. `longest_ttl_ms` is that of the
  * leases in the data, or 0 if none is known. */
