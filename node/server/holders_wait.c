@@ -7,20 +7,18 @@
 
 #include "fsm/base/duration.h"
 #include "fsm/base/units.h"
-#include "raft/recovery/recovery.h"
 
 #define DEMAND                                                                                     \
     "a program may still hold a lease that this data lacks. Stop every old node, and add "         \
     "--wait-for-holders DURATION with the longest TTL that your programs use, or 0s if they have " \
     "all stopped"
 
-void holders_wait_demand(uint64_t longest_ttl_ms, struct disk_detail *out_detail)
+void holders_wait_demand(uint64_t longest_ttl_ms, char *out_text, size_t len)
 {
     if (longest_ttl_ms == 0) {
-        (void)snprintf(out_detail->text, sizeof out_detail->text, DEMAND);
+        (void)snprintf(out_text, len, DEMAND);
     } else {
-        (void)snprintf(out_detail->text, sizeof out_detail->text,
-                       DEMAND ". The longest TTL in this data is %s",
+        (void)snprintf(out_text, len, DEMAND ". The longest TTL in this data is %s",
                        duration_exact(longest_ttl_ms).text);
     }
 }

@@ -6,13 +6,12 @@
 #ifndef NODE_SERVER_HOLDERS_WAIT_H_
 #define NODE_SERVER_HOLDERS_WAIT_H_
 
+#include <stddef.h>
 #include <stdint.h>
-
-struct disk_detail;
 
 /* Writes the refusal of a command without --wait-for-holders. `longest_ttl_ms` is that of the
  * leases in the data, or 0 if none is known. */
-void holders_wait_demand(uint64_t longest_ttl_ms, struct disk_detail *out_detail);
+void holders_wait_demand(uint64_t longest_ttl_ms, char *out_text, size_t len);
 
 /* Sleeps for `wait_ms`, and says so on standard error. */
 void holders_wait(uint64_t wait_ms);
