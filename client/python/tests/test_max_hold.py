@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from keeper_bed import LONG_MS, WAIT_S, wait_for
-from tenure import InvalidError, LockLostError
+from tenure import InvalidError, LockLostError, aio
 
 NOTICE_MS = 100
 KINDS = {
@@ -96,3 +96,14 @@ def test_a_thread_and_its_callback_may_hang(client, kind):
 def test_a_bad_limit_is_refused(client, kind, bad):
     with pytest.raises((InvalidError, TypeError), match="max_hold_ms"):
         KINDS[kind](client, ttl_ms=LONG_MS, max_hold_ms=bad)
+
+
+def test_a_blocked_event_loop_frees_the_key(node, client):
+    async def hang():
+        async with aio.Client(node.socket_path, namespace=client.namespace) as holder:
+            async with holder.lock("box", ttl_ms=LONG_MS, max_hold_ms=200) as lease:
+                wait_for(lambda: client.claim("box", ttl_ms=LONG_MS).ok, "a rival has the key")
+                assert not lease.holds()
+
+    with pytest.raises(LockLostError, match="cause: max_hold"):
+        asyncio.run(hang())
