@@ -72,12 +72,14 @@ def case_restore_stops_no_sandbox_in_use():
 
 @pytest.mark.quick
 @pytest.mark.slow
-def case_restored_copy_gets_no_sandbox_of_the_original():
-    """The snapshot has the record by which the original keeps its older sandboxes."""
+@pytest.mark.parametrize("name", [None, "production"])
+def case_restored_copy_gets_no_sandbox_of_the_original(name):
+    """The snapshot has the leases by which the original's pools know their sandboxes."""
     backend = MemoryBackend()
     with Cluster(1) as original, Cluster(1) as copy:
         path = original.nodes[0].socket_path
-        with gateway(path, backend) as pool, Client(path, namespace="sandboxes") as client:
+        with gateway(path, backend, fleet=name, ttl_ms=20_000) as pool, \
+                Client(path, namespace="sandboxes") as client:
             pool.acquire("alice", "1")
             restore(original, save(original), 0)
             pool.reconcile()
@@ -86,3 +88,22 @@ def case_restored_copy_gets_no_sandbox_of_the_original():
             with gateway(copy.nodes[0].socket_path, backend) as stranger:
                 with pytest.raises(IdentityError):
                     stranger.acquire("alice", "1")
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_restore_leaves_a_pool_its_idle_sandboxes():
+    """It may not stop them yet, which is no reason to give them up."""
+    with Cluster(1) as cluster:
+        path = cluster.nodes[0].socket_path
+        with gateway(path, MemoryBackend(), ttl_ms=20_000) as pool, \
+                Client(path, namespace="sandboxes") as client:
+            turns = [pool.acquire("alice", "1")]
+            restore(cluster, save(cluster), 0)
+            pool.reconcile()
+            turns.append(pool.acquire("alice"))  # for a single use
+            for turn in turns:
+                turn.release()
+            pool.reap()
+            check(all(client.owners([turn.id for turn in turns])), "a sandbox has no owner")
+            pool.shutdown(stop=False)
