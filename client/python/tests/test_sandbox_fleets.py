@@ -123,9 +123,12 @@ async def test_the_advised_record_takes_the_sandboxes_over(world, fleet, caplog)
     await crash(gone)
     pool = await fleet.pool()
     await world.at(ADOPTION_MS)
-    [key] = re.findall(r"tenure claim (\S+) --namespace sandboxes --owner tenure.sandbox",
-                       caplog.text)
-    await fleet.peer.claim(key, ttl_ms=2 * RECONCILE_MS, owner="tenure.sandbox")
+    [(key, meta)] = re.findall(r"tenure claim (\S+) .* --owner tenure.sandbox --meta (\S+)",
+                               caplog.text)
+    await fleet.peer.claim(key, ttl_ms=DAY_MS, owner="tenure.sandbox")  # of any cluster, or none
+    with pytest.raises(IdentityError):
+        await (await fleet.pool()).acquire(*PAIR)
+    await fleet.peer.claim(key, ttl_ms=2 * RECONCILE_MS, owner="tenure.sandbox", meta=meta.encode())
     assert (await warm(pool)).instance == old.instance
     await world.at(2 * ADOPTION_MS)
     assert (await fleet.peer.owner(key)).ttl_ms == DAY_MS
