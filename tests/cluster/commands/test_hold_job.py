@@ -68,6 +68,16 @@ def case_job_outlasts_a_handled_signal(number: int) -> None:
         check(held.line() == "uploaded" and held.process.wait(20) == 0, "the upload was killed")
 
 
+@pytest.mark.parametrize("rest, code",
+                         [("true", 0), ("sleep 9 &", 143), ("timeout 9 sleep 9 &", 143)])
+def case_job_is_cut_short_after_a_handled_stop(rest: str, code: int) -> None:
+    script = f"trap 'got=1' TERM; echo ready; until [ $got ]; do sleep 0.05; done; {rest}"
+    with Cluster(1) as cluster, hold(cluster, script) as held:
+        check(held.line() == "ready", "it does not run")
+        held.process.terminate()
+        check(held.process.wait(20) == code, f"exit {held.process.returncode}")
+
+
 @pytest.mark.silence
 @pytest.mark.parametrize("left, cause, code", [
     ("group", "SIGTERM", 143), ("stray", "SIGTERM", 143), ("group", "SIGINT", -2),
