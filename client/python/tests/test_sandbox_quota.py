@@ -159,9 +159,9 @@ async def test_the_slot_of_a_sandbox_that_died_with_its_gateway_expires(bed):
 @async_face
 async def test_an_unknown_orphan_counts_for_the_fleet_and_from_its_next_turn_for_its_user(bed):
     pool = impatient(bed, fleet_capacity=1)
+    bed.pass_grace()
     await pool.acquire("bob")
     await bed.backend.plant()
-    bed.peer.claim(ID, ttl_ms=10, owner=pool.owner_id)
     await pool.reconcile()
     assert (used(bed), used(bed, "user/alice")) == (2, 0)
     await pool.acquire(*PAIR)
