@@ -25,6 +25,13 @@ test("a lease outlasts a change of the wall clock, and a short suspend", () => {
   lease.end();
 });
 
+test("a suspend of under a second counts on Linux", () => {
+  const lease = new Grant({ label: "job" }, performance.now() + suspendedMs, 900, Infinity);
+  suspendedMs += 950;
+  assert.ok(!lease.isHeld());
+  lease.end();
+});
+
 test("a suspend beyond the TTL ends a lease, even unasked", { timeout: 30000 }, async (t) => {
   const asked = grant(), unasked = grant();
   t.after(() => [asked, unasked].forEach((lease) => lease.end()));
