@@ -4,6 +4,7 @@ import http.client
 import os
 import pathlib
 import re
+import socket
 import subprocess
 import sys
 
@@ -11,6 +12,7 @@ import pytest
 
 from engines import DockerEngine, docker, environment
 from harness import Cluster, Skip, check, free_port, wait_until
+from test_containers import need_root, need_the_hosts_network
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 GATEWAY = os.path.join(ROOT, "client", "python", "examples", "gateway.py")
@@ -29,18 +31,25 @@ def get(port, path):
 
 @contextlib.contextmanager
 def network_of_the_manual():
-    """Makes the network by the command that both guides print, with a name of this run."""
-    [command] = {re.search("(?m)^docker (network create .*) apart$", page.read_text("utf-8"))[1]
-                 for page in (pathlib.Path(ROOT, "docs/sandbox-pool.md"),
-                              pathlib.Path(GATEWAY).with_name("README.md"))}
-    with DockerEngine() as engine:
-        docker(*command.split(), engine.name)
+    """Makes the network by the commands that both guides print, with names of this run."""
+    need_root()
+    need_the_hosts_network()
+    pattern = "(?m)^docker (network create .*) apart\n(iptables .* DROP)"
+    [(create, rule)] = {re.search(pattern, page.read_text("utf-8")).groups()
+                        for page in (pathlib.Path(ROOT, "docs/sandbox-pool.md"),
+                                     pathlib.Path(GATEWAY).with_name("README.md"))}
+    with DockerEngine() as engine, contextlib.ExitStack() as stack:
+        bridge = engine.name[-15:].lstrip("-")  # the longest name of an interface
+        docker(*create.replace("apart", bridge).split(), engine.name)
+        stack.callback(docker, "network", "rm", engine.name)
+        rule = rule.replace("apart", bridge)
+        subprocess.run(rule.split(), check=True)
+        stack.callback(subprocess.run, rule.replace(" -I ", " -D ").split(), check=True)
         try:
             yield engine
         finally:
             if containers := engine.containers():
                 docker("rm", "--force", *containers)
-            docker("network", "rm", engine.name)
 
 
 def connects(container, address, port):
@@ -50,13 +59,16 @@ def connects(container, address, port):
 
 
 def check_apart(container, neighbour):
-    """Tries the neighbour's own port, and the one that is published for it."""
+    """Tries the neighbour's own port, the one that is published for it, and one of the host."""
     address, host = docker("inspect", "--format={{range .NetworkSettings.Networks}}"
                            "{{.IPAddress}} {{.Gateway}}{{end}}", neighbour).split()
     published = docker("port", neighbour, "8080").strip().rpartition(":")[2]
     check(connects(neighbour, address, "8080"), "the neighbour does not reach its own port")
     check(not connects(container, address, "8080"), "a sandbox reaches its neighbour's port")
     check(not connects(container, host, published), "a sandbox reaches a published port")
+    with socket.create_server((host, 0)) as service:
+        port = str(service.getsockname()[1])
+        check(not connects(container, host, port), "a sandbox reaches a service of the host")
 
 
 @pytest.mark.engine

@@ -9,7 +9,8 @@ import pytest
 import release
 from engines import docker, environment
 from harness import check
-from test_containers import Bed, perl
+from tenure.sandbox import Config
+from test_containers import Bed, answers, perl
 
 GATEWAY = """
 import json, sys
@@ -44,15 +45,16 @@ def gateway_of_last_release(bed):
 
 
 @pytest.mark.engine
-def case_a_rollout_that_takes_the_network_away_hands_out_no_connected_sandbox():
+@pytest.mark.parametrize("version", [None, 1])
+def case_a_rollout_that_takes_the_network_away_hands_out_no_connected_sandbox(version):
     def is_connected(pool):
         with pool.turn("alice", "chat") as turn:
             return "eth0" in perl(turn, 'open(F, "<", "/proc/net/dev"); print <F>')
 
     with Bed() as bed:
-        old = bed.pool(port=None, network=None, run_args=[])
+        old = bed.pool(Config(version=version), port=None, network="bridge", run_args=[])
         check(is_connected(old), "the old sandbox has no network")
-        new = bed.pool(port=None, network=None, run_args=["--network=none"])
+        new = bed.pool(Config(version=version), port=None, network="none", run_args=[])
         old.shutdown(stop="last")
         check(not is_connected(new), "the new pool has handed out the connected sandbox")
         check(len(bed.engine.containers()) == 1, "the connected sandbox still runs")
@@ -65,7 +67,7 @@ def case_each_changed_argument_replaces_the_sandbox_once():
         bed.callback(docker, "rmi", "--force", image)
         options, pool = {}, bed.pool()
         for change in ({"image": image}, {"command": [*bed.engine.command, "more"]},
-                       {"run_args": []}, {"port": None}, {"network": None}):
+                       {"run_args": []}, {"port": None}, {"network": "none"}):
             before = serve(pool)
             pool.shutdown(stop=False)
             options |= change
@@ -74,6 +76,20 @@ def case_each_changed_argument_replaces_the_sandbox_once():
             pool.shutdown(stop=False)
             pool = bed.pool(**options, stop_timeout_ms=1)
             check(serve(pool) == after, f"a restart after {change} has replaced it again")
+
+
+@pytest.mark.engine
+def case_a_rollout_to_another_host_leads_nobody_to_another_users_sandbox():
+    """Each address has its own ports, so the two sandboxes can have the same number."""
+    with Bed() as bed:
+        old, new = bed.pool(host="127.0.0.2"), bed.pool(host="127.0.0.3")
+        with old.turn("alice", "chat") as before:
+            pass
+        with new.turn("bob", "chat") as bob, new.turn("alice", "chat") as alice:
+            check(alice.url == before.url != bob.url, f"Alice has {alice.url}, and Bob {bob.url}")
+        old.shutdown(stop="last")
+        with new.turn("alice", "chat") as alice:
+            check("127.0.0.3" in alice.url and answers(alice.url), f"Alice still has {alice.url}")
 
 
 @pytest.mark.engine

@@ -18,8 +18,8 @@ OPENERS = [
     (Client, "default"),
     (aio.Client, "default"),
     (partial(RaftOwnershipStore, owner_id="a", socket_path="unused", ttl_seconds=9), "default"),
-    (partial(Pool, DockerBackend("unused")), "sandboxes"),
-    (partial(AsyncPool, DockerBackend("unused")), "sandboxes"),
+    (partial(Pool, DockerBackend("unused", network="none")), "sandboxes"),
+    (partial(AsyncPool, DockerBackend("unused", network="none")), "sandboxes"),
 ]
 
 

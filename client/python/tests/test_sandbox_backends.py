@@ -163,18 +163,19 @@ def test_an_explanation_names_the_path_and_the_status_of_the_probe():
         server.raw = answer(404, detail=f"tenure-{ID}")
         url = f"http://127.0.0.1:{server.server_port}"
         inspect = ["sh", "-c", """echo '{"Status": "running", "Running": true}'"""]
-        for backend in (DockerBackend("image", docker=inspect, ready_path="/up"),
+        for backend in (DockerBackend("image", network="none", docker=inspect, ready_path="/up"),
                         DeerFlowBackend(url, ready_path="/up")):
             reason = asyncio.run(backend.explain(Instance("any", ID, "c0ffee", IDENTITY, url)))
             assert "GET /up returns status 404" in reason
 
 
-def scripted(state="running", status="Up 1 second", others="exit 0", **options):
+def scripted(state="running", status="Up 1 second", others="exit 0", network="none", **options):
     """A Docker backend whose `ps` shows one container, and whose other commands run `others`."""
     line = "\t".join(("c0ffee", state, status, ID, IDENTITY, "127.0.0.1:49153->80/tcp",
                       f"sandboxes-{ID}", "", "", "", ""))
     script = f'case "$*" in ps*=id=*) ;; ps*) echo "{line}";; *) {others};; esac'
-    return DockerBackend("image", docker=["sh", "-c", script, "docker"], ready_path=None, **options)
+    return DockerBackend("image", docker=["sh", "-c", script, "docker"], ready_path=None,
+                         network=network, **options)
 
 
 @pytest.mark.parametrize("state, status, port, health", [
@@ -201,7 +202,7 @@ def test_docker_accepts_losing_a_race_and_reports_other_failures():
     with pytest.raises(BackendError, match="docker run exited with 125: no such image"):
         asyncio.run(scripted(others="echo no such image >&2; exit 125").create(ID, IDENTITY))
     with pytest.raises(BackendError, match="cannot run /nonexistent"):
-        asyncio.run(DockerBackend("image", docker=["/nonexistent"]).find(ID))
+        asyncio.run(DockerBackend("image", network="none", docker=["/nonexistent"]).find(ID))
 
 
 @pytest.mark.parametrize("line, is_pull", [
@@ -219,7 +220,7 @@ def test_a_proxy_of_the_spec_is_named_on_the_command_line_without_its_value(tmp_
     monkeypatch.delenv("https_proxy", raising=False)
     (program := tmp_path / "docker").write_text('#!/bin/sh\necho "$@" >$0.run; cat >$0.env; exit 1')
     program.chmod(0o755)
-    backend = DockerBackend("image", docker=[str(program)])
+    backend = DockerBackend("image", network="none", docker=[str(program)])
     with pytest.raises(BackendError):
         asyncio.run(backend.create(ID, IDENTITY, spec=Spec(env={"HTTPS_PROXY": "secret"})))
     words = (tmp_path / "docker.run").read_text()
@@ -227,19 +228,26 @@ def test_a_proxy_of_the_spec_is_named_on_the_command_line_without_its_value(tmp_
     assert (tmp_path / "docker.env").read_text() == "HTTPS_PROXY=secret\nhttps_proxy=secret\n"
 
 
-@pytest.mark.parametrize("sees_file", [True, False])
-@pytest.mark.parametrize("sees_port", [True, False])
-def test_only_the_host_of_a_rootless_engine_gets_the_published_port(tmp_path, sees_file, sees_port):
+@pytest.mark.parametrize("sees_file, sees_port, is_on_subnet, gets_port", [
+    (True, True, True, True),  # the host of a rootless engine, whose own subnet may be the same
+    (True, True, False, True),
+    (False, True, False, True),  # the host of a virtual machine
+    (False, True, True, False),  # a container that happens to use that port itself
+    (True, False, False, False),
+    (False, False, False, False),
+])
+def test_only_the_engines_host_gets_the_published_port(
+        tmp_path, sees_file, sees_port, is_on_subnet, gets_port):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1] if sees_port else 0  # 0 can always be bound
         settings = json.dumps({
             "SandboxKey": str(tmp_path if sees_file else tmp_path / "missing"),
             "Ports": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(port)}]},
-            "Networks": {"net": {"NetworkID": "0", "IPAddress": "203.0.113.2",
+            "Networks": {"net": {"NetworkID": "0", "IPAddress": "127.0.0.2",
+                                 "IPPrefixLen": 8 if is_on_subnet else 32,
                                  "Gateway": "203.0.113.1"}}})
         found = asyncio.run(scripted(others=f"echo '{settings}'", port=80, network="net").find(ID))
-    is_host = sees_file and sees_port
-    assert found.url == (f"http://127.0.0.1:{port}" if is_host else "http://203.0.113.2:80")
+    assert found.url == (f"http://127.0.0.1:{port}" if gets_port else "http://127.0.0.2:80")
 
 
 @pytest.mark.parametrize("field, make", [
@@ -256,6 +264,8 @@ def test_only_the_host_of_a_rootless_engine_gets_the_published_port(tmp_path, se
     ("image", lambda: DockerBackend("--rm")),
     ("name", lambda: DockerBackend("image", name="a b")),
     ("port", lambda: DockerBackend("image", port="80")),
+    ("network", lambda: DockerBackend("image", port=80, network="none")),
+    ("revision", lambda: DockerBackend("image", network="none", revision=2)),
     ("command", lambda: DockerBackend("image", command="sleep 1")),
     ("url", lambda: HttpBackend("127.0.0.1:80")),
     ("url", lambda: HttpBackend("http://127.0.0.1:port")),
@@ -270,11 +280,13 @@ def test_a_bad_setting_is_refused_at_construction(field, make):
 @pytest.mark.parametrize("message, is_away", [
     ("Cannot connect to the Docker daemon at unix:///run/docker.sock. Is it running?", True),
     ("failed to connect to the docker API at unix:///run/docker.sock", True),
+    ("Error: unable to connect to Podman socket: connect: no such file or directory", True),
     ("error during connect: EOF", True),
     ("permission denied while trying to connect to the Docker daemon socket", False),
 ])
 def test_docker_tells_an_engine_that_is_away_from_one_that_refuses(message, is_away):
-    backend = DockerBackend("image", docker=["sh", "-c", f"echo '{message}' >&2; exit 1"])
+    backend = DockerBackend("image", network="none",
+                            docker=["sh", "-c", f"echo '{message}' >&2; exit 1"])
     with pytest.raises(BackendError) as raised:
         asyncio.run(backend.find(ID))
     assert is_unreachable(raised.value) == is_away

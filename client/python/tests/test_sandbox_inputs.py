@@ -13,6 +13,7 @@ from tenure import InvalidError
 from tenure.sandbox import BackendError, DockerBackend, Layout, Mount, SandboxError, Spec
 
 KEY = "-----BEGIN-----\nsecret\n"
+PROXY = "http://own:secret@127.0.0.1:2"
 
 
 def docker_run(tmp_path, spec, program="docker"):
@@ -22,33 +23,45 @@ def docker_run(tmp_path, spec, program="docker"):
                     "json.dump([sys.argv, dict(os.environ)], open(sys.argv[0] + '.json', 'w'))\n"
                     "sys.exit(1)\n")
     path.chmod(0o755)
+    backend = DockerBackend("image", network="none", docker=[str(path)])
     with pytest.raises(BackendError):
-        asyncio.run(DockerBackend("image", docker=[str(path)]).create(ID, IDENTITY, spec=spec))
+        asyncio.run(backend.create(ID, IDENTITY, spec=spec))
     return json.loads(path.with_suffix(".json").read_text())
 
 
-def test_long_and_multiline_values_stay_off_the_command_line(tmp_path):
-    env = {"SSH_PRIVATE_KEY": KEY, "LONG": "secret" * 5000}
-    words, seen = docker_run(tmp_path, Spec(env=env))
+@pytest.mark.parametrize("program", ["docker", "podman"])
+def test_long_and_multiline_values_stay_off_the_command_line(tmp_path, monkeypatch, program):
+    monkeypatch.setenv("OF_THE_GATEWAY", "1")
+    env = {"SSH_PRIVATE_KEY": KEY, "LONG": "secret" * 5000, "OF_THE_GATEWAY": KEY}
+    words, seen = docker_run(tmp_path, Spec(env=env), program)
     assert "secret" not in str(words) and {f"--env={name}" for name in env} <= set(words)
     assert env.items() <= seen.items() and seen["PATH"] == os.environ["PATH"]
 
 
-@pytest.mark.parametrize("program, name", [
-    ("docker", "DOCKER_CONTEXT"), ("docker", "LD_PRELOAD"), ("docker", "https_proxy"),
-    ("docker", "OF_THE_GATEWAY"), ("wrapper", "KEY"),
+@pytest.mark.parametrize("program", ["docker", "podman"])
+def test_the_login_of_a_proxy_stays_off_the_command_line(tmp_path, monkeypatch, program):
+    monkeypatch.setenv("https_proxy", "http://127.0.0.1:1")
+    words, seen = docker_run(tmp_path, Spec(env={"HTTPS_PROXY": PROXY}), program)
+    assert "secret" not in str(words) and "--env=https_proxy" in words
+    assert "https_proxy" not in seen
+
+
+@pytest.mark.parametrize("program, name, value", [
+    ("docker", "DOCKER_CONTEXT", KEY), ("docker", "LD_PRELOAD", KEY),
+    ("docker", "https_proxy", KEY), ("podman", "CONTAINER_HOST", KEY),
+    ("wrapper", "KEY", KEY), ("wrapper", "HTTPS_PROXY", PROXY),
 ])
-def test_a_value_neither_steers_docker_nor_is_lost_in_a_wrapper(
-        tmp_path, monkeypatch, program, name):
-    monkeypatch.setenv("OF_THE_GATEWAY", "1")
-    words, seen = docker_run(tmp_path, Spec(env={name: KEY}), program)
-    assert f"--env={name}={KEY}" in words and seen.get(name) != KEY
+def test_a_value_that_only_the_command_line_could_carry_is_refused(program, name, value):
+    backend = DockerBackend("image", network="none", docker=[program])
+    with pytest.raises(InvalidError, match="Mount it as a file") as raised:
+        backend.check_spec(Spec(env={name: value}))
+    assert value[:15] not in str(raised.value)
 
 
 def test_a_variable_that_no_process_can_have_is_refused():
-    DockerBackend("image").check_spec(Spec(env={"A": "x" * 131_000}))
+    DockerBackend("image", network="none").check_spec(Spec(env={"A": "x" * 131_000}))
     with pytest.raises(InvalidError, match="128 KiB"):
-        DockerBackend("image").check_spec(Spec(env={"A": "é" * 66_000}))
+        DockerBackend("image", network="none").check_spec(Spec(env={"A": "é" * 66_000}))
 
 
 def test_limits_are_written_as_docker_reads_them(tmp_path):
@@ -58,7 +71,8 @@ def test_limits_are_written_as_docker_reads_them(tmp_path):
 
 def scripted_run(script):
     """A backend whose `docker run` is that script, with the arguments from `run` on."""
-    return DockerBackend("image", docker=["sh", "-c", f"{script}; exit 1", "docker"])
+    return DockerBackend("image", network="none",
+                         docker=["sh", "-c", f"{script}; exit 1", "docker"])
 
 
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])

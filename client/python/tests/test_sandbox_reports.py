@@ -119,7 +119,7 @@ def test_no_traceback_has_the_raw_answer_of_a_backend(source):
             backend = HttpBackend(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
             if source == "docker":
                 script = r"printf '\033[2J' >&2; exit 1"
-                backend = DockerBackend("image", docker=["sh", "-c", script])
+                backend = DockerBackend("image", network="none", docker=["sh", "-c", script])
             await backend.create(ID, IDENTITY)
 
     with pytest.raises(BackendError) as caught:

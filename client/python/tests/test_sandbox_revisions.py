@@ -56,10 +56,10 @@ async def test_a_restart_with_the_same_revision_replaces_nothing(bed):
 
 
 @async_face
-async def test_a_version_turns_revisions_off(bed):
+async def test_a_version_leaves_revisions_on(bed):
     before = await leave_warm(bed, "old", version=1)
-    assert (await warm(await started(bed, "new", version=1))).instance == before.instance
-    assert not any(lease.identity for lease in bed.peer.leases(prefix="pool/"))
+    assert (await warm(await started(bed, "new", version=1))).instance != before.instance
+    assert any(lease.identity for lease in bed.peer.leases(prefix="pool/"))
 
 
 @async_face

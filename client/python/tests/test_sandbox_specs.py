@@ -16,6 +16,7 @@ from tenure.sandbox import (
 )
 
 DATA = Spec(mounts=[Mount("/srv/data", "/data")], env={"A": "1"})
+DOCKER = DockerBackend("image", network="none")
 
 
 class RecordingBackend(HookedBackend):
@@ -52,10 +53,10 @@ def targets(spec):
     ("env", lambda: Spec(env={"A": 1})),
     ("env", lambda: Spec(env=["A=1"])),
     ("options", lambda: Spec(options={"image": object()})),
-    ("options", lambda: DockerBackend("image").check_spec(Spec(options={"memroy": "1g"}))),
-    ("image", lambda: DockerBackend("image").check_spec(Spec(options={"image": "--privileged"}))),
-    ("memory", lambda: DockerBackend("image").check_spec(Spec(options={"memory": "lots"}))),
-    ("command", lambda: DockerBackend("image").check_spec(Spec(options={"command": "sh -c x"}))),
+    ("options", lambda: DOCKER.check_spec(Spec(options={"memroy": "1g"}))),
+    ("image", lambda: DOCKER.check_spec(Spec(options={"image": "--privileged"}))),
+    ("memory", lambda: DOCKER.check_spec(Spec(options={"memory": "lots"}))),
+    ("command", lambda: DOCKER.check_spec(Spec(options={"command": "sh -c x"}))),
     ("network", lambda: DockerBackend("image", network="host")),
     ("env", lambda: DeerFlowBackend("http://127.0.0.1").check_spec(DATA)),
     ("options", lambda: DeerFlowBackend("http://127.0.0.1").check_spec(Spec(options={"cpus": 1}))),
@@ -228,7 +229,7 @@ async def test_a_backend_with_two_arguments_keeps_working_and_has_no_mounts(bed)
 
 @both_faces
 async def test_a_bad_spec_takes_no_lease_and_creates_nothing(bed):
-    bed.backend.check_spec = DockerBackend("image").check_spec
+    bed.backend.check_spec = DOCKER.check_spec
     for spec in (lambda *_: None, lambda *_: DATA.extend(mounts=DATA.mounts),
                  lambda *_: Spec(options={"unknown": 1})):
         with pytest.raises(InvalidError):

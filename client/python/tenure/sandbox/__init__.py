@@ -2,7 +2,8 @@
 
     from tenure.sandbox import DockerBackend, Pool
 
-    with Pool(DockerBackend("my-sandbox", port=8080, network="apart")) as pool:
+    backend = DockerBackend("my-sandbox", port=8080, network="apart", run_args=["--memory=1g"])
+    with Pool(backend) as pool:
         with pool.turn("alice", "thread-1") as sandbox:
             ...  # talk to sandbox.url
 
