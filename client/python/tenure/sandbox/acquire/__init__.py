@@ -18,9 +18,10 @@ import weakref
 from typing import Any, AsyncContextManager, Callable
 
 from tenure import derive_id
-from tenure.sandbox.acquire.creating import create, wait_ready
-from tenure.sandbox.acquire.finding import accept, find, register, take
+from tenure.sandbox.acquire.creating import Readiness, create, wait_ready
+from tenure.sandbox.acquire.finding import Grant, accept, find, register, take
 from tenure.sandbox.acquire.request import PAUSE_S_MIN, Parts, Request
+from tenure.sandbox.acquire.rollback import Rollback
 from tenure.sandbox.acquire.room import admit, make_room
 from tenure.sandbox.backend import Instance
 from tenure.sandbox.budget import BUDGET, Budget, Delay
@@ -63,15 +64,15 @@ class Acquirer:
         async with self._pool.registry.locked(request.id):
             try:
                 while True:
-                    if await take(request) is not None:
-                        if (found := await find(request)) is None:
+                    if (grant := await take(request)) is not None:
+                        if (found := await find(request, grant)) is None:
                             return False
                         if await stopper.stop(register(request, found), EndReason.DESTROYED):
                             return True
                         request.check_time("its lease was lost")
                     await request.pause()
             finally:
-                await _roll_back(request)
+                await Rollback(request).run()
 
     def _begin(self, user: str) -> Request:
         """An acquire may wait for others of its user, or under a shared limit for any other."""
@@ -82,39 +83,51 @@ class Acquirer:
 
     async def _serve(self, request: Request, user: str, thread: str | None) -> AsyncSandbox:
         BUDGET.set(request.budget)
-        nonce, planner = uuid.uuid4().hex if thread is None else "", self._pool.planner
+        nonce = uuid.uuid4().hex if thread is None else ""
         while True:
             await _plan(request, user, thread, nonce)
             request.step = f"earlier acquires of {request.id}"
             async with self._pool.registry.locked(request.id):
                 request.check_wanted()
-                try:
-                    while planner.is_current(request.plan):
-                        if (sandbox := await self._attempt(request)) is not None:
-                            return sandbox
-                        await request.pause()
-                except Exception as error:
-                    await _roll_back(request)
-                    if not isinstance(error, BackendError) or planner.is_current(request.plan):
-                        raise
-                else:
-                    await _roll_back(request)
+                if (sandbox := await self._serve_plan(request)) is not None:
+                    return sandbox
             await request.pause()
 
-    async def _attempt(self, request: Request) -> AsyncSandbox | None:
+    async def _serve_plan(self, request: Request) -> AsyncSandbox | None:
+        """Makes attempts until one gives a turn, or rolls them back. None: the plan is outdated."""
+        planner, rollback = self._pool.planner, Rollback(request)
+        try:
+            while planner.is_current(request.plan):
+                rollback.spare()  # another gateway may have served it since the last attempt
+                if (sandbox := await self._attempt(request, rollback)) is not None:
+                    return sandbox
+                await request.pause()
+        except Exception as error:
+            await rollback.run()
+            if not isinstance(error, BackendError) or planner.is_current(request.plan):
+                raise
+        else:
+            await rollback.run()
+        return None
+
+    async def _attempt(self, request: Request, rollback: Rollback) -> AsyncSandbox | None:
         """None: try again."""
         pool, registry = self._pool, self._pool.registry
-        request.created = None  # another gateway may have served it since the last attempt
         request.step = "the node"
         request.turn = TurnLease(registry.keeper, registry.spawn, request.id, pool.config.ttl_ms)
         async with contextlib.AsyncExitStack() as closer:
             closer.push_async_callback(request.turn.end)
             await request.turn.claim()
-            if (token := await take(request)) is None:
+            if (grant := await take(request)) is None:
                 return None
-            entry = await _find_or_create(request)
-            if entry is None or not await wait_ready(request, entry):
+            if (entry := await _find_or_create(request, rollback, grant)) is None:
                 return None
+            if await wait_ready(request, rollback, entry) is Readiness.TRY_AGAIN:
+                return None
+            if not entry.is_verified:
+                await pool.health.end_displaced_turns(entry)
+            rollback.spare()
+            await pool.health.record_ready(entry)
             handle = await self._open_handle(request, entry, closer)
             request.check_wanted()
             if not pool.planner.is_current(request.plan):
@@ -122,12 +135,14 @@ class Acquirer:
             if request.turn.holds() and not registry.owns(entry):
                 # The turn's lease has protected the sandbox, so it needs no new check. With one,
                 # two gateways could take the lease from each other for ever.
-                token = await take(request)
+                grant = await take(request)
                 if entry.instance.incarnation in await pool.stopper.recorded(request.id):
-                    token = None
-            if token is not None and request.turn.holds() and registry.is_current(entry):
+                    grant = None
+            if grant is not None and request.turn.holds() and registry.is_current(entry):
                 entry.begin_turn(is_single_use=request.plan.thread is None)
-                return AsyncSandbox(registry, entry, token, request.turn, handle, closer.pop_all())
+                return AsyncSandbox(
+                    registry, entry, grant.token, request.turn, handle, closer.pop_all()
+                )
         request.check_time("its lease was lost")
         return None
 
@@ -135,10 +150,6 @@ class Acquirer:
         self, request: Request, entry: Entry, closer: contextlib.AsyncExitStack
     ) -> Any:
         pool = self._pool
-        if not entry.is_verified:
-            await pool.health.end_displaced_turns(entry)
-        request.created = None
-        await pool.health.record_ready(entry)
         if self._connect is None:
             return None
         request.step, manager = "connect", self._connect(entry.instance)
@@ -157,13 +168,13 @@ async def _plan(
     request.downtime = request.pool.outage.join(request.id)
 
 
-async def _find_or_create(request: Request) -> Entry | None:
+async def _find_or_create(request: Request, rollback: Rollback, grant: Grant) -> Entry | None:
     """None: our lease has ended, perhaps because we stopped an unusable sandbox."""
     pool = request.pool
     entry = pool.registry.entries.get(request.id)
     recorded = set() if entry and entry.is_verified else await pool.stopper.recorded(request.id)
-    if (found := await find(request)) is not None:
-        return await accept(request, found, recorded)
+    if (found := await find(request, grant)) is not None:
+        return await accept(request, grant, found, recorded)
     pool.backend.check_vacant(request.id)
     if pool.quota.is_on:
         await admit(request)
@@ -172,21 +183,8 @@ async def _find_or_create(request: Request) -> Entry | None:
         request.step = "earlier creates"
         async with pool.creates.place():
             if await make_room(request):
-                return await create(request, recorded)
+                return await create(request, rollback, recorded)
         await request.pause()
-
-
-async def _roll_back(request: Request) -> None:
-    """Stops what the acquire created. What it found stays, and a lease on nothing ends."""
-    pool, created, request.created = request.pool, request.created, None
-    if request.plan.thread is None:  # no later acquire can use it
-        created = pool.registry.entries.get(request.id)
-    if created is not None:
-        await pool.stopper.try_stop(created, request.end_reason)
-    if request.slot.is_unused and request.id not in pool.registry.entries:
-        request.slot.leave_alone()
-        await pool.quota.release_unused(request.id, pool.backend)
-    await pool.registry.release_unused(request.id)
 
 
 async def _release_when_done(task: asyncio.Task[AsyncSandbox]) -> None:

@@ -2,31 +2,41 @@
 
 from __future__ import annotations
 
+import enum
 import math
 
 from tenure import now_ns
 from tenure.sandbox import _log
 from tenure.sandbox.acquire.finding import register, take
 from tenure.sandbox.acquire.request import Request
+from tenure.sandbox.acquire.rollback import Rollback
 from tenure.sandbox.backend import Health, Instance, is_unreachable, may_take_effect
 from tenure.sandbox.ends import EndReason, log_explanation
 from tenure.sandbox.errors import BackendError, IdentityError, NotReadyError
 from tenure.sandbox.registry import NS_PER_MS, Entry
 
 
-async def create(request: Request, recorded: set[str]) -> Entry | None:
+class Readiness(enum.Enum):
+    """How the wait for a sandbox has ended, if not with an error."""
+
+    READY = enum.auto()
+    TRY_AGAIN = enum.auto()  # the sandbox is gone, or the wait has given up the turn's lease
+
+
+async def create(request: Request, rollback: Rollback, recorded: set[str]) -> Entry | None:
     """None: try again. The lease is under a marker, the slot or the backend has gone away, or a
     gateway with another specification was first; a second such answer is the backend's fault."""
     pool, plan, was_empty = request.pool, request.plan, request.slot.is_unused
     with pool.registry.keeping_place():
         if not pool.registry.keeper.holds(request.id) and not await _take_back(request):
             return None
-        if (instance := await _call_backend(request)) is None:
+        if (instance := await _call_backend(request, rollback)) is None:
             return None
-    entry = request.created = register(request, instance)
+    entry = register(request, instance)
     if instance.identity is not None and not (entry.fits(plan.spec) or request.has_lost_race):
-        request.created, request.has_lost_race = None, True
+        request.has_lost_race = True
         return None
+    rollback.add(entry)
     if instance.identity is None or not entry.fits(plan.spec):
         raise BackendError(
             f"{pool.backend.scope} created {request.id} without its identity or specification"
@@ -56,7 +66,7 @@ async def _take_back(request: Request) -> bool:
     return may_create and request.pool.registry.count_places(request.id) <= (capacity or math.inf)
 
 
-async def _call_backend(request: Request) -> Instance | None:
+async def _call_backend(request: Request, rollback: Rollback) -> Instance | None:
     request.check_wanted()
     pool, plan, request.step = request.pool, request.plan, "the backend to create it"
     request.slot.begin_create()
@@ -70,7 +80,7 @@ async def _call_backend(request: Request) -> Instance | None:
         called_ns = now_ns()
         try:  # it may exist all the same
             if (partial := await pool.backend.find(request.id)) is not None:
-                request.created = register(request, partial)
+                rollback.add(register(request, partial))
             elif not is_unknown:
                 request.slot.note_nothing_created()
         except BackendError as second_error:
@@ -86,11 +96,11 @@ async def _call_backend(request: Request) -> Instance | None:
         raise
 
 
-async def wait_ready(request: Request, entry: Entry) -> bool:
-    """False: start again, because the sandbox has changed or has been stopped."""
+async def wait_ready(request: Request, rollback: Rollback, entry: Entry) -> Readiness:
+    """Raises NotReadyError if the sandbox fails to start, unless a new one can take its place."""
     if entry.instance.health is Health.READY:
-        return True
-    pool, is_new = request.pool, entry is request.created
+        return Readiness.READY
+    pool, is_new = request.pool, rollback.includes(entry)
     if not is_new:
         await request.turn.end()  # acquires that only wait must not keep a hung sandbox alive
     request.step, timeout_ms = "the sandbox to become ready", pool.config.ready_timeout_ms
@@ -105,14 +115,16 @@ async def wait_ready(request: Request, entry: Entry) -> bool:
             continue
         if found is None or not entry.is_for(found):
             if is_new and pool.registry.owns(entry):
-                request.end_reason = EndReason.VANISHED
+                rollback.note_reason(EndReason.VANISHED)
                 raise NotReadyError(f"sandbox {request.id} exited during start-up and is gone")
             request.check_time("it was removed while it started")
-            return False
+            return Readiness.TRY_AGAIN
         pool.registry.update(entry, found)
     health: Health = entry.instance.health
-    if health is Health.READY or (health is Health.DEAD and not is_new):
-        return is_new
+    if is_new and health is Health.READY:
+        return Readiness.READY
+    if not is_new and health in (Health.READY, Health.DEAD):
+        return Readiness.TRY_AGAIN  # the next attempt hands it out or replaces it
     problem = f"was not ready within {timeout_ms} ms"
     if health is Health.DEAD:
         problem = "exited during start-up"
@@ -121,6 +133,6 @@ async def wait_ready(request: Request, entry: Entry) -> bool:
         if await pool.stopper.try_stop(entry, EndReason.NOT_READY, Entry.is_idle):
             _log.warning("replacing sandbox %s, which %s", request.id, problem)
             log_explanation(entry.instance, reason)
-            return False
-    request.end_reason = EndReason.NOT_READY
+            return Readiness.TRY_AGAIN
+    rollback.note_reason(EndReason.NOT_READY)
     raise NotReadyError(f"sandbox {request.id} {problem}" + (reason and f": {reason}"))

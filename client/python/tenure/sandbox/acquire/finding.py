@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from tenure import Kind, UnknownError, now_ns
 from tenure.sandbox.acquire.request import Request
 from tenure.sandbox.backend import Health, Instance
@@ -12,9 +14,17 @@ from tenure.sandbox.registry import NS_PER_MS, Entry
 _RIVAL_WAIT_MS = 1000  # for another gateway's acquire to find the same outdated sandbox
 
 
-async def take(request: Request) -> int | None:
-    """Returns the token, or None during a teardown. The lease is taken and not claimed, because
-    consecutive turns of a thread land on different gateways."""
+@dataclass(frozen=True)
+class Grant:
+    """The sandbox's lease, as one take has got it."""
+
+    token: int
+    was_unowned: bool  # no gateway had the lease before
+
+
+async def take(request: Request) -> Grant | None:
+    """Returns None during a teardown. The lease is taken and not claimed, because consecutive
+    turns of a thread land on different gateways."""
     keeper, ttl_ms = request.pool.registry.keeper, request.pool.config.ttl_ms
     entry = request.pool.registry.entries.get(request.id)
     is_in_doubt = entry is not None and entry.begin_take(keeper.holds(request.id))
@@ -25,18 +35,17 @@ async def take(request: Request) -> int | None:
         if entry is not None:
             entry.distrust()
         raise
-    request.was_unowned = not outcome.held_before and outcome.holder is None
     if outcome.kind is Kind.MISMATCH:
         raise _collision(request)
     if not outcome.ok:
         request.check_time("it is being stopped")
-    elif entry is not None:
+        return None
+    if entry is not None:
         entry.end_take(had_break=is_in_doubt or not outcome.held_before)
-    request.token = outcome.token if outcome.ok else None
-    return request.token
+    return Grant(outcome.token, was_unowned=not outcome.held_before and outcome.holder is None)
 
 
-async def find(request: Request) -> Instance | None:
+async def find(request: Request, grant: Grant) -> Instance | None:
     """Also forgets an incarnation that is gone."""
     registry, since_ns = request.pool.registry, request.budget.began_ns
     entry, request.step = registry.entries.get(request.id), "the backend"
@@ -50,7 +59,7 @@ async def find(request: Request) -> Instance | None:
             since_ns = now_ns()
     if entry is not None and not entry.is_for(found):
         # Another gateway may have taken and stopped it since our take, and has reported that.
-        if not (entry.may_be_stopped or await request.pool.stopper.has_lease(entry, request.token)):
+        if not (entry.may_be_stopped or await request.pool.stopper.has_lease(entry, grant.token)):
             entry.excuse_end()
         registry.note_gone(entry)
         await registry.end_turns(entry)
@@ -66,10 +75,12 @@ def register(request: Request, instance: Instance) -> Entry:
     return request.pool.registry.enter(instance)
 
 
-async def accept(request: Request, found: Instance, recorded: set[str]) -> Entry | None:
+async def accept(
+    request: Request, grant: Grant, found: Instance, recorded: set[str]
+) -> Entry | None:
     """None: the sandbox must not be handed out, and has been stopped if that was possible."""
     pool = request.pool
-    if request.was_unowned:
+    if grant.was_unowned:
         await pool.handovers.discard(request.id)
     entry = register(request, found)
     if found.health is Health.DEAD:

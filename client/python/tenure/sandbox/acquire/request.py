@@ -11,7 +11,6 @@ from typing import Awaitable, Callable
 from tenure import now_ns
 from tenure.sandbox.budget import Budget
 from tenure.sandbox.config import Config
-from tenure.sandbox.ends import EndReason
 from tenure.sandbox.errors import BackendError, BusyError, ClosedError
 from tenure.sandbox.eviction import Evictor
 from tenure.sandbox.fleet import FleetBackend
@@ -21,7 +20,7 @@ from tenure.sandbox.outage import Downtime, Outage
 from tenure.sandbox.peers import Peers
 from tenure.sandbox.planner import Plan, Planner
 from tenure.sandbox.quota import Quota, Slot
-from tenure.sandbox.registry import Entry, Registry
+from tenure.sandbox.registry import Registry
 from tenure.sandbox.stopper import Stopper
 from tenure.sandbox.throttle import Throttle
 from tenure.sandbox.turn import TurnLease
@@ -56,18 +55,14 @@ class Request:
     budget: Budget
     plan: Plan = field(init=False)
     turn: TurnLease = field(init=False)
-    token: int | None = None  # of its last take
     slot: Slot = field(default_factory=Slot)
     downtime: Downtime = field(default_factory=lambda: Downtime(Counter()))
     step: str = "its specification"  # what it waits for
     is_cancelled: bool = False
     pause_s: float = PAUSE_S_MIN
-    created: Entry | None = None  # not yet ready: it is stopped if the acquire fails
     failed_stop: BackendError | None = None  # of a sandbox that was to make room
-    was_unowned: bool = False  # its last take found no lease
     has_lost_race: bool = False  # its create has returned a sandbox of another specification
     joins_turn: bool = False  # a turn elsewhere keeps a sandbox of a retired revision in use
-    end_reason: EndReason = EndReason.ACQUIRE_FAILED  # if it is rolled back
 
     @property
     def id(self) -> str:
