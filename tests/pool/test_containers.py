@@ -82,7 +82,7 @@ def failing_checks_remove_nothing(bed):
         for pool in (first, second):
             with pool.turn("alice", "chat") as again:
                 check(again.instance == turn.instance, "a failing check has replaced the sandbox")
-    second.shutdown()
+    second.shutdown(stop=True)
 
 
 def a_turn_waits_for_the_first_health_check(bed):

@@ -72,7 +72,7 @@ async def test_remote_discovery_carries_the_verified_identity(bed):
         found = await second.acquire(*PAIR)
         assert found.instance == created.instance == Instance(
             "http:blue", ID, server.sandboxes[ID]["incarnation"], IDENTITY, "u:1")
-        assert await second.shutdown() == 0
+        assert await second.shutdown(stop=True) == 0
         assert not server.sandboxes and server.authorization == "Bearer test"
 
 

@@ -8,6 +8,7 @@ from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash, hang
 from sandbox_bed import ID, PAIR, fails, warm
 
 from tenure import InvalidError
+from tenure.sandbox import AsyncPool, MemoryBackend
 from virtual_time import Fault
 
 pytestmark = pytest.mark.pure
@@ -28,6 +29,39 @@ async def gateways(fleet, count, **settings):
     for number, pool in enumerate(pools):
         await warm(pool, "alice", str(number))
     return pools
+
+
+# --- the default ---
+
+
+async def test_a_worker_that_leaves_its_block_keeps_the_sandboxes_for_the_other(world, fleet):
+    async with await fleet.pool(**DEFAULTS) as staying:
+        async with await fleet.pool(**DEFAULTS) as leaving:
+            await warm(leaving, *PAIR)
+            await warm(leaving, *BOB)
+            before = dict(fleet.backend.instances)
+        await warm(staying, *PAIR)
+        assert fleet.backend.instances == before and not fleet.stops
+    assert not fleet.backend.instances and (await fleet.peer.count()).count == 0
+
+
+async def test_a_slow_node_does_not_use_up_the_other_workers_time_to_answer(world, fleet):
+    leaving, _ = await gateways(fleet, 2, **DEFAULTS)
+    world.node.fault = lambda method: 2000 if world.ms < 1000 else None
+    assert await leaving.shutdown() == 0 and world.ms >= 2000 and not fleet.stops
+
+
+async def test_by_default_a_killed_pool_gets_no_sandboxes(world, fleet):
+    [leaving], killed = await gateways(fleet, 1, **DEFAULTS), await fleet.pool(**DEFAULTS)
+    await crash(killed)
+    assert await leaving.shutdown() == 0 and not fleet.backend.instances and world.ms < 1100
+
+
+async def test_by_default_a_pool_of_another_backend_gets_no_sandboxes(world, fleet):
+    pools = await gateways(fleet, 2, **DEFAULTS)
+    async with AsyncPool(MemoryBackend("other"), socket_path=world.node.socket_path):
+        assert [await pool.shutdown() for pool in pools] == [0, 0]
+        assert not fleet.backend.instances
 
 
 # --- stop="last" ---
@@ -56,7 +90,9 @@ async def test_a_pool_of_another_fleet_does_not_count(world, fleet):
     assert await leaving.shutdown(stop="last") == 0 and not fleet.backend.instances
 
 
-@pytest.mark.parametrize("stops", [("last",) * 3, ("last", "last", True), (True, "last", "last")])
+@pytest.mark.parametrize("stops", [
+    ("last",) * 3, ("last", "last", True), (True, "last", "last"),
+    (None,) * 3, (None, "last", None)])
 @pytest.mark.parametrize("delays_ms", list(itertools.product([0, 1, 60, 40_000], repeat=2)))
 async def test_a_joint_stop_leaves_none_in_any_order(world, fleet, stops, delays_ms):
     pools = await gateways(fleet, 3, **DEFAULTS)

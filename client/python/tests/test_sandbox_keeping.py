@@ -53,20 +53,20 @@ async def test_another_gateway_does_not_reap_a_turn(bed):
 @both_faces
 async def test_the_shutdown_of_another_gateway_does_not_stop_a_turn(bed):
     _, second, _ = await long_turn_elsewhere(bed)
-    assert await second.shutdown() == 0 and ID in bed.backend.instances
+    assert await second.shutdown(stop=True) == 0 and ID in bed.backend.instances
 
 
 @both_faces
 async def test_the_last_shutdown_stops_a_sandbox_that_was_left_to_its_turn(bed):
     first, second, _ = await long_turn_elsewhere(bed)
-    await second.shutdown()
+    await second.shutdown(stop=True)
     assert await first.shutdown() == 0 and not bed.backend.instances
 
 
 @both_faces
 async def test_a_sandbox_that_was_left_to_a_turn_is_claimed_after_that_turn(bed):
     first, second, turn = await long_turn_elsewhere(bed)
-    await second.shutdown()
+    await second.shutdown(stop=True)
     await turn.release()
     await first.reconcile()
     assert await first.shutdown() == 0 and not bed.backend.instances
@@ -77,7 +77,8 @@ async def test_a_turn_protects_no_longer_once_it_is_released(bed):
     _, second, turn = await long_turn_elsewhere(bed)
     await turn.release()
     await until(lambda: bed.peer.count(prefix="turn/").count == 0)
-    assert await second.shutdown() == 0 and not bed.backend.instances and not turn.is_protected()
+    assert await second.shutdown(stop=True) == 0
+    assert not bed.backend.instances and not turn.is_protected()
 
 
 @both_faces

@@ -107,7 +107,7 @@ async def test_the_turn_of_a_dead_gateway_protects_for_its_ttl(world, fleet, ms,
     await crash(dead)
     await warm(other)
     await world.at(ms)
-    await other.shutdown()
+    await other.shutdown(stop=True)
     assert bool(fleet.stops) == is_stopped
 
 
