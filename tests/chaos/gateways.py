@@ -1,4 +1,4 @@
-"""Three copies of node/examples/gateway.c under the load of ledger.py, each in a container.
+"""Three copies of node/examples/gateway under the load of ledger.py, each in a container.
 
 gateway/supervise starts a gateway again, so its sandboxes outlive it. A fault that ends the whole
 container kills them. That is no stop, and the ledger counts such turns apart.
@@ -18,7 +18,7 @@ from ledger import HANG_S, Ledger
 from overload import pid_of
 
 TURNS_A_SECOND = 2000 / 30
-GRACE_S = 5.0  # TTL_MS of the gateway
+GRACE_S = 5.0  # GRACE_MS of the gateway
 WORK_MS = 3000  # of a turn during which its gateway gets a signal
 EXITS = {0, 1, 128 + signal.SIGKILL, 128 + signal.SIGTERM}  # no fault explains another one
 

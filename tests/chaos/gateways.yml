@@ -1,4 +1,4 @@
-# What a cluster of gateways changes further: each node is inside node/examples/gateway.c, and all
+# What a cluster of gateways changes further: each node is inside node/examples/gateway, and all
 # see the same sandboxes. Names are their own, so that it may run beside docker-compose.yml.
 services:
   tenure-1: &gateway

@@ -1,4 +1,4 @@
-"""A load for gateways of node/examples/gateway.c, and a ledger that judges them from outside.
+"""A load for gateways of node/examples/gateway, and a ledger that judges them from outside.
 
 The ledger has two sources: each gateway's answers to turns, and the log that each sandbox writes
 itself. It needs only their files, so the gateways may run in containers or as plain processes.

@@ -49,7 +49,7 @@ done
 library=$(find "$folder/prefix" -name 'libtenure-node.so')
 pc=$(find "$folder/prefix" -name 'tenure-node.pc')
 example=$(find "$folder/prefix" -name 'embed.c')
-gateway=${example%/*}/gateway.c
+gateway=${example%/*}/gateway
 [ -n "$library" ] && [ -n "$pc" ] && [ -n "$example" ] || fail "something was not installed"
 
 export PKG_CONFIG_PATH="${pc%/*}"
@@ -60,9 +60,8 @@ cd "$folder"
 "$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} "$example" -o embed \
     $(pkg-config --cflags --libs tenure-node)
 # shellcheck disable=SC2046 # -O2 finds more to warn of
-"$cc" "$@" -O2 -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} "$gateway" -o gateway \
-    -pthread $(pkg-config --cflags --libs tenure-node)
-[ "$(wc -l <"$gateway")" -le 500 ] || fail "gateway.c has more than 500 lines, too many to copy"
+"$cc" "$@" -O2 -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} "$gateway"/*.c \
+    -o gateway -pthread $(pkg-config --cflags --libs tenure-node)
 
 # Without bootstrap options it makes no cluster.
 start ./embed alone box-1 --listen 127.0.0.1:0
@@ -107,16 +106,16 @@ project(user C)
 find_package(tenure-node 0.1 REQUIRED)
 add_executable(with-cmake $example)
 target_link_libraries(with-cmake PRIVATE tenure::node)
-find_package(Threads REQUIRED)
-add_executable(gateway $gateway)
-target_compile_options(gateway PRIVATE -Wall -Wextra ${TENURE_WERROR:+-Werror})
-target_link_libraries(gateway PRIVATE tenure::node Threads::Threads)
 END
 {
     cmake -S . -B build -DCMAKE_PREFIX_PATH="$folder/prefix" -DCMAKE_C_COMPILER="$cc" \
         -DCMAKE_C_FLAGS="$*" && cmake --build build
 } >log 2>&1 || fail "find_package(tenure-node): $(cat log)"
-for program in ./gateway build/gateway; do
+{
+    cmake -S "$gateway" -B own -DCMAKE_PREFIX_PATH="$folder/prefix" -DCMAKE_C_COMPILER="$cc" \
+        -DCMAKE_C_FLAGS="$* -Wall -Wextra ${TENURE_WERROR:+-Werror}" && cmake --build own
+} >log 2>&1 || fail "the gateway's own CMakeLists.txt: $(cat log)"
+for program in ./gateway own/gateway; do
     "$program" 2>&1 | grep -q '^gateway: usage' || fail "$program does not print its usage"
 done
 for outcome in GRANTED HELD; do # the second process finds the lease of the first

@@ -132,7 +132,7 @@ def check_clients(machine):
         cc $examples/stop.c -o stop $(pkg-config --cflags --libs tenure)
         cc $examples/stop.c -o static -static $(pkg-config --static --cflags --libs tenure)
         cc $examples/embed.c -o embed $(pkg-config --cflags --libs tenure-node)
-        cc $examples/gateway.c -o gateway -pthread $(pkg-config --cflags --libs tenure-node)
+        cc $examples/gateway/*.c -o gateway -pthread $(pkg-config --cflags --libs tenure-node)
         ./stop a true; ./static b true; ./embed . c --listen 127.0.0.1:0 >said &
         timeout 60 sh -c 'until [ -S tenure.sock ]; do sleep 0.2; done'
         tenure cluster init --voters 1 --socket tenure.sock

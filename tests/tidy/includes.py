@@ -75,6 +75,10 @@ BELOW = {
     "node": ["node/server", "client/stop"],
 }
 
+# Folders that users copy and build alone. Their files include each other by name, and see only the
+# installed headers of the product.
+STANDALONE = {"node/examples/gateway"}
+
 # (headers, the only files outside their own top folder that may include them); the first row that
 # matches a header decides.
 FACES = [
@@ -161,6 +165,8 @@ def _is_allowed(path, header):
     folder = os.path.dirname(path)
     if header == "tenure.h":  # the installed headers find each other wherever they are
         return folder == "client"
+    if folder in STANDALONE:
+        return "/" not in header
     if os.path.dirname(header) not in VISIBLE.get(folder, ()):
         return False
     if _matches(PURE, path) and not header.startswith("fsm/") and not _matches(PURE, header):

@@ -82,9 +82,10 @@ class Tree:
 
 
 def beside(tree, path, header):
-    """True for installed headers, which find each other wherever they are."""
-    return (re.fullmatch(r"client/tenure\w*\.h", path)
-            and os.path.join(os.path.dirname(path), header) in tree.paths)
+    """True for installed headers and examples, whose files find each other wherever they are."""
+    folder = os.path.dirname(path)
+    is_installed = re.fullmatch(r"client/tenure\w*\.h", path) or folder in includes.STANDALONE
+    return is_installed and os.path.join(folder, header) in tree.paths
 
 
 def check_includes(tree, path, text):

@@ -1,7 +1,8 @@
-"""node/examples/gateway.c keeps the promises of docs/gateways.md.
+"""node/examples/gateway keeps the promises of docs/gateways.md.
 
 ctest runs the cases `c_gateway_*` under the thread sanitizer too.
 """
+import contextlib
 import os
 import pathlib
 import re
@@ -9,7 +10,9 @@ import select
 import signal
 import socket
 import subprocess
+import threading
 import time
+from collections.abc import Iterator
 
 import pytest
 
@@ -32,6 +35,30 @@ def is_running(turn: socket.socket) -> bool:
     return not select.select([turn], [], [], 0)[0]
 
 
+@contextlib.contextmanager
+def slow_stop(sandbox: pathlib.Path, delay_s: float) -> Iterator[None]:
+    """Relays the requests to a sandbox that runs, and holds each stop back for that long."""
+    def relay_requests() -> None:
+        with contextlib.suppress(OSError):  # the relay or the sandbox has ended
+            while True:
+                with relay.accept()[0] as caller:
+                    request = caller.recv(256)
+                    time.sleep(delay_s if request.startswith(b"stop") else 0)
+                    caller.sendall(answer(send(hidden, request)).encode())
+
+    hidden = (sandbox / "socket").rename(sandbox / "hidden")
+    with socket.socket(socket.AF_UNIX) as relay:
+        relay.bind(str(sandbox / "socket"))
+        relay.listen()
+        thread = threading.Thread(target=relay_requests)
+        thread.start()
+        try:
+            yield
+        finally:
+            relay.shutdown(socket.SHUT_RDWR)
+            thread.join()
+
+
 def case_c_gateway_requests() -> None:
     """Bad requests start nothing. Simultaneous first turns on all gateways get one sandbox."""
     with workplace() as directory:
@@ -43,6 +70,9 @@ def case_c_gateway_requests() -> None:
         check(not os.listdir(fleet.sandboxes), "a bad request has started a sandbox")
 
         (fleet.sandboxes / "notes").touch()  # no sandbox, so the full stop must pass it by
+        said = answer(first.begin("notes"))
+        check(said == "error: cannot start the sandbox: cannot lock sandboxes/notes: "
+              "Not a directory\n", f"a start that fails is answered with {said!r}")
         first.begin("impatient", 100).close()
         fleet.wait_for("impatient", "end")
         for name in ("alice", "0_-", 32 * "z"):
@@ -67,7 +97,7 @@ def case_c_gateway_long_turn() -> None:
             turn = first.begin(name, work_ms)
             fleet.wait_for(name, "begin")
             taken = second.turn(name)
-            # The reaper goes by name, so it has tried the older sandbox when it stops this one.
+            # The reaper goes by name, so it has begun on the older sandbox when it stops this one.
             second.turn(f"{name}-witness")
             fleet.wait_for(f"{name}-witness", "stop")
             was_in_time = is_running(turn)
@@ -174,6 +204,36 @@ def case_c_gateway_drain() -> None:
         finish(turn)
 
 
+def case_c_gateway_slow_stops() -> None:
+    """A full stop leaves none of 100 sandboxes, though their stops add up to 50 s."""
+    with workplace() as directory, contextlib.ExitStack() as relays:
+        fleet = Fleet(directory, NEVER_MS, NEVER_MS, NEVER_MS)
+        for n in range(100):
+            fleet.gateways[n % 3].turn(f"box-{n}")
+            relays.enter_context(slow_stop(fleet.sandboxes / f"box-{n}", 0.5))
+        turn = fleet.gateways[2].begin("box-0", 4000)  # so the others leave all stops to this one
+        fleet.wait_for("box-0", "begin", 2)
+        fleet.stop_all()
+        finish(turn)
+
+
+def case_c_gateway_bad_arguments() -> None:
+    """Each message names what is wrong."""
+    program = f"{os.environ['TENURE_BUILD']}/example_gateway"
+    with workplace() as directory:
+        for arguments, cause in (
+                ([], "usage: "),
+                ([96 * "d", ".", "1"], "DIRECTORY must have 1 to 95 bytes"),
+                ([".", 68 * "s", "1"], "SANDBOXES must have at most 67 bytes"),
+                ([".", "missing", "1"], "missing: No such file or directory"),
+                ([".", ".", "0"], 'IDLE_MS must be a positive number, not "0"'),
+                ([".", ".", "-1"], 'IDLE_MS must be a positive number, not "-1"'),
+                ([".", ".", "1", "--no-such-option"], "no-such-option")):
+            done = subprocess.run([program, *arguments], cwd=directory, capture_output=True,
+                                  text=True, timeout=HANG_S, check=False)
+            check(done.returncode == 1 and cause in done.stderr, f"{arguments}: {done}")
+
+
 def case_manual_gateway_in_c() -> None:
     """The page's block runs on the installed files, in a network of its own for its fixed ports."""
     build = pathlib.Path(os.environ["TENURE_BUILD"])
@@ -189,7 +249,7 @@ def case_manual_gateway_in_c() -> None:
         [library] = directory.rglob("libtenure-node.so")
         script = f"""ip link set lo up
             cc() {{ command cc {flags} "$@"; }}
-            mkdir empty; cd empty; cp ../usr/share/doc/tenure/examples/gateway.c .
+            mkdir empty; cd empty; cp ../usr/share/doc/tenure/examples/gateway/* .
             {block}"""
         with open(directory / "said", "wb") as out, open(directory / "log", "wb") as log:
             subprocess.run([*prefix, "sh", "-ec", script], cwd=directory, stdin=subprocess.DEVNULL,

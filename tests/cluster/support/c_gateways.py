@@ -1,4 +1,4 @@
-"""Three copies of node/examples/gateway.c on loopback, and the processes that they leave."""
+"""Three copies of node/examples/gateway on loopback, and the processes that they leave."""
 import contextlib
 import ctypes
 import os
