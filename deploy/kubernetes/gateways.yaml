@@ -1,6 +1,6 @@
 # Three or more gateways that replicate the lease table among themselves, with no other server. They
-# need the Secret gateway-bootstrap, the image of deploy/compose/gateways, and a provisioner for
-# their sandboxes: see docs/gateways.md.
+# need the Secrets gateway-bootstrap and gateway-api, the image of deploy/compose/gateways, and a
+# provisioner for their sandboxes: see docs/gateways.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -78,6 +78,8 @@ spec:
           env:
             - name: PROVISIONER_URL
               value: http://provisioner:8080
+            - name: API_KEY # callers send it, since sandboxes may reach the Service too
+              valueFrom: {secretKeyRef: {name: gateway-api, key: key}}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
@@ -108,7 +110,7 @@ spec:
             preStop: # the Service stops sending requests before the gateway stops taking them
               exec: {command: [sleep, "5"]}
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
+            requests: {cpu: 250m, memory: 512Mi} # the node's part, and as much for the workers
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -31,7 +31,7 @@ from pathlib import Path
 
 from containers import COMPOSE, PREFIX, USER, Container, remove, run
 from faults import cut, cut_from_one, cut_one_way
-from fleet_load import Load
+from fleet_load import API_KEY, Load
 from harness import check, check_time, free_port, leader_of, wait_until
 
 ADOPTION_S = 15  # of the example's Config
@@ -112,7 +112,7 @@ class Fleet:
             "volumes": {f"data-{one.number}": {} for one in self.extra}}))
         self.set(COMPOSE_PROJECT_NAME=self.folder.name,
                  DOCKER_GID=os.stat("/var/run/docker.sock").st_gid,
-                 SANDBOX_KEY=os.urandom(32).hex(),
+                 API_KEY=API_KEY,
                  **{f"GATEWAY_{one.number}_PORT": one.port for one in self.nodes})
         self.compose("run", "-T", "--rm", "--entrypoint", "tenure", "gateway-1",
                      "cluster", "secret", "/etc/tenure/secret")

@@ -5,10 +5,12 @@ import http.client
 import itertools
 import random
 import re
+import secrets
 import threading
 import time
 from typing import NamedTuple
 
+API_KEY = secrets.token_hex(32)
 LONG_S = 8  # over the example's TTL, and within the time that uvicorn gives a last request
 SHARED_THREADS = 6
 
@@ -42,7 +44,8 @@ class Load:
         began_s = time.monotonic()
         link = http.client.HTTPConnection("127.0.0.1", gateway.port, timeout=seconds + 90)
         try:
-            link.request("GET", f"/user/{thread}?seconds={seconds}")
+            link.request("GET", f"/user/{thread}?seconds={seconds}",
+                         headers={"Authorization": f"Bearer {API_KEY}"})
             reply = link.getresponse()
             status, text = reply.status, reply.read().decode()
         except (OSError, http.client.HTTPException) as error:

@@ -14,6 +14,7 @@ import shutil
 from kubelet import Pod, docker, wait_for
 
 HERE = pathlib.Path(__file__).resolve().parent
+API_KEY = os.urandom(32).hex()
 
 
 def check_manifests(_headless, for_users, stateful_set, budget):
@@ -30,12 +31,12 @@ def check_manifests(_headless, for_users, stateful_set, budget):
     assert f"--stop-grace={pod['terminationGracePeriodSeconds'] - hook_s}s" in container["command"]
 
 
-def get(address, port, path):
+def get(address, port, path, key=None, status=200):
     with contextlib.closing(http.client.HTTPConnection(address, port, timeout=60)) as connection:
-        connection.request("GET", path)
+        connection.request("GET", path, headers={"Authorization": f"Bearer {key}"} if key else {})
         reply = connection.getresponse()
         text = reply.read().decode()
-    assert reply.status == 200, text
+    assert reply.status == status, text
     return text
 
 
@@ -75,9 +76,9 @@ def stop(*pods):
         list(executor.map(stop_one, pods))
 
 
-def turn(pod, thread):
+def turn(pod, thread, key=API_KEY, status=200):
     """Returns the incarnation of the sandbox."""
-    return get(pod.address, pod.port(container_of(pod), "http"), f"/alice/{thread}")
+    return get(pod.address, pod.port(container_of(pod), "http"), f"/alice/{thread}", key, status)
 
 
 def roles(pod):
@@ -100,6 +101,7 @@ def scale_up_and_down(cluster, stateful_set, first):
 
 def play(cluster, stateful_set):
     cluster.secrets["gateway-bootstrap"] = {"secret": os.urandom(32).hex()}
+    cluster.secrets["gateway-api"] = {"key": f"{API_KEY}\n"}  # as openssl prints it
     sandboxes = start_provisioner(cluster)
     pods = [Pod(cluster, stateful_set, f"gateway-{ordinal}") for ordinal in range(3)]
     voters = [(pod.name, "voter") for pod in pods]
@@ -108,9 +110,11 @@ def play(cluster, stateful_set):
     assert not passes(pods[0], "startupProbe") and not passes(pods[0], "readinessProbe")
     start(*pods)
     assert roles(pods[0]) == voters
+    for key in None, "wrong":
+        turn(pods[0], "refused", key, status=401)
     warm = {pod.name: turn(pod, pod.name) for pod in pods}
     assert sandboxes() == set(warm.values()) and len(sandboxes()) == 3
-    print("    three gateways have formed, and serve sandboxes of the provisioner")
+    print("    three gateways have formed, and serve the provisioner's sandboxes for the API key")
 
     for ordinal in 2, 1, 0:
         stop(pods[ordinal])

@@ -172,12 +172,17 @@ class Pod:
                 self._run(initial, "--rm")
         self.running.append(self._run(container, "-d"))
 
-    def _run(self, container, mode):
+    def _value_of(self, variable):
+        if "value" in variable:
+            return variable["value"]
+        if secret := variable["valueFrom"].get("secretKeyRef"):
+            return self.cluster.secrets[secret["name"]][secret["key"]]
         fields = {"metadata.name": self.name, "metadata.namespace": NAMESPACE,
                   "status.podIP": self.pod_ip}
-        variables = {entry["name"]: entry["value"] if "value" in entry
-                     else fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
-                     for entry in container.get("env", [])}
+        return fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+
+    def _run(self, container, mode):
+        variables = {entry["name"]: self._value_of(entry) for entry in container.get("env", [])}
         command = [expanded(word, variables)
                    for word in container["command"] + container.get("args", [])]
         security = {**self.spec["securityContext"], **container["securityContext"]}

@@ -6,7 +6,7 @@ FROM ${DOCKER_CLI} AS cli
 FROM ${BASE} AS sandbox
 COPY --chown=65534 sandbox.py /
 USER 65534
-CMD ["python3", "/sandbox.py"]
+CMD ["sleep", "infinity"]
 
 # The image of a gateway. Only DockerBackend needs the docker command.
 FROM ${BASE}
