@@ -40,6 +40,13 @@ def docker(*arguments, **options):
                           **options).stdout.decode()
 
 
+def need_an_engine():
+    try:
+        docker("version")
+    except (OSError, subprocess.SubprocessError) as error:
+        raise Skip("no Docker engine answers") from error
+
+
 class MemoryEngine(contextlib.AbstractContextManager):
     """One MemoryBackend in the test's process, which the gateways call through their pipes. Like a
     real engine it finishes a call whose caller has died."""
@@ -86,10 +93,7 @@ class DockerEngine(contextlib.AbstractContextManager):
                         "run_args": ["--cap-drop=ALL", "--read-only"]}
 
     def __enter__(self):
-        try:
-            docker("version")
-        except (OSError, subprocess.SubprocessError) as error:
-            raise Skip("no Docker engine answers") from error
+        need_an_engine()
         if not (perl := shutil.which("perl")):
             raise Skip("perl, from which the image is made, is not installed")
         libraries = re.findall(r"(/\S+) \(", subprocess.check_output(["ldd", perl], text=True))
