@@ -196,6 +196,17 @@ def test_docker_states(state, status, port, health):
         "docker:sandboxes", ID, "c0ffee", IDENTITY, url, health)
 
 
+@pytest.mark.parametrize("engine, exec_says, health", [
+    ("Podman Engine", "runc: exec failed: cannot exec in a stopped container", Health.DEAD),
+    ("Podman Engine", "crun: the container `c0ffee` is not running", Health.DEAD),
+    ("Podman Engine", "exec: /: is a directory", Health.READY),
+    ("Docker Engine", "cannot exec in a stopped container", Health.READY),
+])
+def test_only_podmans_runtime_can_say_that_a_running_container_is_dead(engine, exec_says, health):
+    others = f"case $1 in version) echo {engine};; *) echo '{exec_says}' >&2; exit 125;; esac"
+    assert asyncio.run(scripted(others=others).find(ID)).health is health
+
+
 def test_docker_accepts_losing_a_race_and_reports_other_failures():
     loser = scripted(others="echo the name is already in use >&2; exit 125")
     asyncio.run(loser.stop(asyncio.run(loser.create(ID, IDENTITY))))
