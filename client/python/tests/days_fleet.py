@@ -218,7 +218,7 @@ class BusyFleet(Fleet):
         self.node.lose_quorum(outage_s)
         await asyncio.sleep(outage_s)
         if forget:
-            self.node.restore()
+            self.rng.choice([self.node.restore, self.node.recover, self.node.bootstrap])()
         await asyncio.sleep(5)
 
     async def restore(self):
@@ -231,7 +231,7 @@ class BusyFleet(Fleet):
     async def make_cluster_again(self):
         """Only a fleet with a name can keep its sandboxes."""
         await self.stop(False if self.config.fleet else "last")
-        self.node.restore()
+        self.node.bootstrap()
         await self.start()
 
     # --- the day ---

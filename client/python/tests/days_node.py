@@ -1,6 +1,7 @@
 """The node of `tenure.testing` without its thread. Each request waits as a step."""
 
 import collections
+import copy
 import dataclasses
 import re
 import select
@@ -10,10 +11,10 @@ import types
 
 from days_world import NEVER
 
-from tenure import UnavailableError, UnknownError
+from tenure import State, UnavailableError, UnknownError
 from tenure.testing import MemoryNode, answer, request
 from tenure.testing.node import _Connection, _Mode
-from tenure.testing.table import Limits
+from tenure.testing.table import Ask, KeyItem, Limits, Verb
 from tenure.testing.watching import History
 
 ERRORS = {
@@ -22,6 +23,9 @@ ERRORS = {
     "done, unknown": UnknownError("in doubt", status="LEADER_LOST"),
     "no leader": UnavailableError("no leader is known", status="NO_LEADER"),
 }
+BACKUP_EVERY_S = 1  # if a lease has changed
+BACKUPS_KEPT = 4
+INDEXES_SKIPPED = 2**33  # by a restore
 
 
 def short(key):
@@ -78,6 +82,8 @@ class Node(MemoryNode):
         self._thread, self._selector = True, types.SimpleNamespace(unregister=lambda _: None)
         self._outage_until = self._full_until = NEVER
         self._looked = None
+        self._backups = collections.deque([[]], maxlen=BACKUPS_KEPT)
+        self._backup_at, self._backup_changes = NEVER, 0
         self._begin_history()
         world.nodes.append(self)
 
@@ -96,6 +102,10 @@ class Node(MemoryNode):
 
     def tick(self):
         self._tick()
+        is_due = self.world.now >= self._backup_at + BACKUP_EVERY_S
+        if is_due and self._table.changes != self._backup_changes:
+            self._backups.append(self._save())
+            self._backup_at, self._backup_changes = self.world.now, self._table.changes
 
     def look(self):
         """Tells the waiters and the watchers what is new."""
@@ -113,10 +123,37 @@ class Node(MemoryNode):
         for link in list(self._connections):
             self._close(link)
 
-    def restore(self):
+    def bootstrap(self):
         """Becomes a new cluster without leases."""
+        self._become_new_cluster([])
+
+    def recover(self):
+        """Becomes a new cluster with all leases."""
+        self._become_new_cluster(self._save())
+
+    def restore(self):
+        """Becomes a new cluster that lacks the latest leases, and has some that have ended."""
+        self._become_new_cluster(self.world.rng.choice(self._backups))
+
+    def _save(self):
+        table = self._table
+        return [(copy.copy(lease), table.queues.permits_of(name, key).copy())
+                for name, space in table._spaces.items() for key, lease in space.leases.items()]
+
+    def _become_new_cluster(self, saved):
+        """Each saved lease keeps its owner, token and permits, and gets a full TTL."""
         self.disconnect()
+        index = self._table.index
         self._birth(self._table.token)
+        table = self._table
+        table.index = index + INDEXES_SKIPPED
+        for old, permits in sorted(saved, key=lambda pair: pair[0].token):
+            verb = Verb.DESTROY if old.state is State.DEL else Verb.CLAIM
+            ask = Ask(verb, old.namespace, old.owner, old.ttl_ms)
+            table.decide(ask, [KeyItem(old.key, meta=old.meta, identity=old.identity)])
+            name, needs = (old.namespace, old.key), tuple(one.need for one in permits.values())
+            table.owner(*name).token = table._first_tokens[name] = old.token
+            table.queues.replace(name, needs, old.token, table.clock_ms)
         self._begin_history()
         self.restores.append(self.world.now)
 
