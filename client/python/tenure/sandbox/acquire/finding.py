@@ -42,6 +42,7 @@ async def take(request: Request) -> Grant | None:
         return None
     if entry is not None:
         entry.end_take(had_break=is_in_doubt or not outcome.held_before)
+    assert outcome.token is not None
     return Grant(outcome.token, was_unowned=not outcome.held_before and outcome.holder is None)
 
 
