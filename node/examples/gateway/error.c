@@ -24,14 +24,14 @@ void error_set(struct error *error, const char *format, ...)
     va_end(values);
 }
 
-void error_set_errno(struct error *error, int number, const char *format, ...)
+void error_set_errno(struct error *error, int errnum, const char *format, ...)
 {
     va_list values;
     va_start(values, format);
     vsnprintf(error->message, sizeof error->message, format, values);
     va_end(values);
 
-    append_cause(error, strerror(number));
+    append_cause(error, strerror(errnum));
 }
 
 void error_wrap(struct error *error, const char *format, ...)

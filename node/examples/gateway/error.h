@@ -14,8 +14,8 @@ struct error {
 /* Sets the message. */
 __attribute__((format(printf, 2, 3))) void error_set(struct error *error, const char *format, ...);
 
-/* Sets the message, and appends the description of `number`, which is a value of errno. */
-__attribute__((format(printf, 3, 4))) void error_set_errno(struct error *error, int number,
+/* Sets the message, and appends the description of `errnum`, which is a value of errno. */
+__attribute__((format(printf, 3, 4))) void error_set_errno(struct error *error, int errnum,
                                                            const char *format, ...);
 
 /* Puts more context in front of the message. */

@@ -61,15 +61,14 @@ static struct key gateway_key(const struct leases *leases)
 
 /* A call that gets no reply fails with an error, such as a lost quorum. A refusal is no error: it
  * is an outcome in the reply. The next two functions turn each into a message. */
-static bool call_failed(const struct tenure_failure *failure, const char *action,
-                        struct error *error)
+static void set_call_error(const struct tenure_failure *failure, const char *action,
+                           struct error *error)
 {
     error_set(error, "cannot %s: %s", action, failure->message);
-    return false;
 }
 
-static bool is_granted(const struct tenure_outcome *outcome, const char *action,
-                       struct error *error)
+static bool require_grant(const struct tenure_outcome *outcome, const char *action,
+                          struct error *error)
 {
     if (outcome->kind == TENURE_OUTCOME_GRANTED) {
         return true;
@@ -116,13 +115,13 @@ struct leases *leases_create(struct tenure_node *node, struct error *error)
     struct tenure_failure failure;
     leases->client = tenure_node_client(node, NULL, &failure);
     if (leases->client == NULL) {
-        call_failed(&failure, "create a client", error);
+        set_call_error(&failure, "create a client", error);
         free(leases);
         return NULL;
     }
     if (tenure_keeper_create(leases->client, NULL, &leases->keeper, &failure) !=
         TENURE_ERROR_NONE) {
-        call_failed(&failure, "create a keeper", error);
+        set_call_error(&failure, "create a keeper", error);
         tenure_client_destroy(leases->client);
         free(leases);
         return NULL;
@@ -160,10 +159,11 @@ bool leases_begin_turn(struct leases *leases, const char *name, uint64_t *out_tu
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (tenure_keeper_acquire(leases->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return call_failed(&failure, "protect the turn", error);
+        set_call_error(&failure, "protect the turn", error);
+        return false;
     }
 
-    bool is_protected = is_granted(&reply->outcomes[0], "protect the turn", error);
+    bool is_protected = require_grant(&reply->outcomes[0], "protect the turn", error);
     if (is_protected) {
         *out_turn = turn;
     }
@@ -194,10 +194,11 @@ bool leases_take_sandbox(struct leases *leases, const char *name, uint64_t *out_
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (tenure_keeper_take(leases->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return call_failed(&failure, "take the sandbox", error);
+        set_call_error(&failure, "take the sandbox", error);
+        return false;
     }
 
-    bool is_taken = is_granted(&reply->outcomes[0], "take the sandbox", error);
+    bool is_taken = require_grant(&reply->outcomes[0], "take the sandbox", error);
     if (is_taken) {
         *out_token = reply->outcomes[0].token;
     }
@@ -229,11 +230,12 @@ bool leases_adopt_sandbox(struct leases *leases, const char *name, struct error 
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (tenure_keeper_claim(leases->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return call_failed(&failure, "claim the sandbox", error);
+        set_call_error(&failure, "claim the sandbox", error);
+        return false;
     }
 
     const struct tenure_outcome *outcome = &reply->outcomes[0];
-    bool is_decided = is_contended(outcome) || is_granted(outcome, "claim the sandbox", error);
+    bool is_decided = is_contended(outcome) || require_grant(outcome, "claim the sandbox", error);
     tenure_reply_free(reply);
     return is_decided;
 }
@@ -253,7 +255,8 @@ bool leases_read_token(struct leases *leases, const char *name, uint64_t *out_to
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (tenure_owner(leases->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return call_failed(&failure, "read the sandbox's owner", error);
+        set_call_error(&failure, "read the sandbox's owner", error);
+        return false;
     }
 
     const struct tenure_lease *lease = &reply->leases[0];
@@ -286,7 +289,8 @@ bool leases_each_owned(struct leases *leases, leases_visit_cb *visit, void *ctx,
         struct tenure_reply *page = NULL;
         struct tenure_failure failure;
         if (tenure_list(leases->client, &call, &page, &failure) != TENURE_ERROR_NONE) {
-            return call_failed(&failure, "list this gateway's sandboxes", error);
+            set_call_error(&failure, "list this gateway's sandboxes", error);
+            return false;
         }
         for (size_t i = 0; i < page->lease_count; i++) {
             const struct tenure_lease *lease = &page->leases[i];
@@ -309,11 +313,13 @@ bool leases_begin_stop(struct leases *leases, const char *name,
     struct tenure_failure failure;
     if (tenure_teardown_begin(leases->client, &call, out_teardown, &reply, &failure) !=
         TENURE_ERROR_NONE) {
-        return call_failed(&failure, "get a teardown marker", error);
+        set_call_error(&failure, "get a teardown marker", error);
+        return false;
     }
 
     const struct tenure_outcome *outcome = &reply->outcomes[0];
-    bool is_decided = is_contended(outcome) || is_granted(outcome, "get a teardown marker", error);
+    bool is_decided =
+        is_contended(outcome) || require_grant(outcome, "get a teardown marker", error);
     tenure_reply_free(reply);
     return is_decided;
 }
@@ -340,10 +346,11 @@ bool leases_register_gateway(struct leases *leases, struct error *error)
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (tenure_keeper_claim(leases->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return call_failed(&failure, "register this gateway", error);
+        set_call_error(&failure, "register this gateway", error);
+        return false;
     }
 
-    bool is_registered = is_granted(&reply->outcomes[0], "register this gateway", error);
+    bool is_registered = require_grant(&reply->outcomes[0], "register this gateway", error);
     tenure_reply_free(reply);
     return is_registered;
 }
@@ -360,7 +367,8 @@ bool leases_read_gateway_expiry(struct leases *leases, uint64_t *out_expiry_ms, 
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (tenure_list(leases->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return call_failed(&failure, "list the gateways", error);
+        set_call_error(&failure, "list the gateways", error);
+        return false;
     }
 
     uint64_t latest_ms = 0;

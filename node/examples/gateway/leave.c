@@ -17,15 +17,15 @@ struct stop_pass {
 
 /* Finds out whether all other gateways are gone. The lease of one that was killed lasts for its
  * TTL, so only a renewal proves that a gateway lives. This waits for a renewal, or for the end of
- * all leases. */
-static bool check_is_last(struct leases *leases, uint64_t deadline_ns, bool *out_is_last,
-                          struct error *error)
+ * all leases, and fails if neither comes by the deadline. */
+static bool find_out_if_last(struct leases *leases, uint64_t deadline_ns, bool *out_is_last,
+                             struct error *error)
 {
-    uint64_t first_expiry_ms = 0;
+    uint64_t first_expiry_ms = UINT64_MAX; /* not read yet */
     do {
         uint64_t expiry_ms = 0;
         if (leases_read_gateway_expiry(leases, &expiry_ms, error)) {
-            if (first_expiry_ms == 0) {
+            if (first_expiry_ms == UINT64_MAX) {
                 first_expiry_ms = expiry_ms;
             }
             bool are_all_gone = expiry_ms == 0;
@@ -77,7 +77,7 @@ bool leave_fleet(struct leases *leases, struct sandboxes *sandboxes, struct stop
     while (!deadline_has_passed(deadline_ns)) {
         /* A gateway may start at any time, so each pass asks again. */
         bool is_last = false;
-        if (!check_is_last(leases, deadline_ns, &is_last, error)) {
+        if (!find_out_if_last(leases, deadline_ns, &is_last, error)) {
             return false;
         }
         if (!is_last) {

@@ -192,9 +192,9 @@ static bool serve_and_leave(struct gateway *gateway, struct error *error)
     if (reaper == NULL) {
         return false;
     }
-    bool has_served = serve_turns(gateway, error);
+    bool is_clean = serve_turns(gateway, error);
     reaper_destroy(reaper);
-    if (!has_served) {
+    if (!is_clean) {
         return false;
     }
 
@@ -221,11 +221,11 @@ static bool run_gateway(struct gateway *gateway, struct error *error)
         return false;
     }
 
-    bool has_left = serve_and_leave(gateway, error);
+    bool is_clean = serve_and_leave(gateway, error);
 
     stopper_destroy(gateway->stopper);
     leases_destroy(gateway->leases);
-    return has_left;
+    return is_clean;
 }
 
 int main(int argc, char **argv)

@@ -92,9 +92,9 @@ struct reaper *reaper_create(struct leases *leases, struct sandboxes *sandboxes,
     reaper->stopper = stopper;
     reaper->idle_ms = idle_ms;
 
-    int number = pthread_create(&reaper->thread, NULL, run_reaper, reaper);
-    if (number != 0) {
-        error_set_errno(error, number, "cannot start the reaper's thread");
+    int errnum = pthread_create(&reaper->thread, NULL, run_reaper, reaper);
+    if (errnum != 0) {
+        error_set_errno(error, errnum, "cannot start the reaper's thread");
         free(reaper);
         return NULL;
     }

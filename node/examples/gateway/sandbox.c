@@ -26,6 +26,10 @@
 
 #include "line.h"
 #include "sandbox_process.h"
+#include "timing.h"
+
+#define EXIT_WAIT_MS 2000u /* how long a process may take to exit after it has accepted a stop */
+#define EXIT_POLL_MS 5u
 
 /* Leaves room for "/NAME/socket" in the path of a socket. */
 #define DIRECTORY_LEN_MAX (LINE_PATH_LEN_MAX - SANDBOX_NAME_LEN_MAX - strlen("//socket"))
@@ -91,9 +95,9 @@ static int try_lock(const char *directory, int operation)
         return -1;
     }
     if (flock(fd, operation | LOCK_NB) != 0) {
-        int number = errno;
+        int errnum = errno;
         close(fd);
-        errno = number;
+        errno = errnum;
         return -1;
     }
     return fd;
@@ -129,19 +133,19 @@ static bool probe(const struct sandboxes *sandboxes, const char *name, bool *out
 static int add_descriptors(posix_spawn_file_actions_t *actions, int listener, int lock,
                            const char *log)
 {
-    int number = posix_spawn_file_actions_adddup2(actions, listener, STDIN_FILENO);
-    if (number == 0) {
+    int errnum = posix_spawn_file_actions_adddup2(actions, listener, STDIN_FILENO);
+    if (errnum == 0) {
         /* A duplicate onto itself clears close-on-exec, in the child only. */
-        number = posix_spawn_file_actions_adddup2(actions, lock, lock);
+        errnum = posix_spawn_file_actions_adddup2(actions, lock, lock);
     }
-    if (number == 0) {
-        number = posix_spawn_file_actions_addopen(actions, STDOUT_FILENO, log,
+    if (errnum == 0) {
+        errnum = posix_spawn_file_actions_addopen(actions, STDOUT_FILENO, log,
                                                   O_WRONLY | O_CREAT | O_APPEND, 0644);
     }
-    if (number == 0) {
-        number = posix_spawn_file_actions_adddup2(actions, STDOUT_FILENO, STDERR_FILENO);
+    if (errnum == 0) {
+        errnum = posix_spawn_file_actions_adddup2(actions, STDOUT_FILENO, STDERR_FILENO);
     }
-    return number;
+    return errnum;
 }
 
 /* Runs this program as "sandbox TOKEN". Returns 0 or a value of errno. */
@@ -160,9 +164,9 @@ static int spawn_self(const posix_spawn_file_actions_t *actions, uint64_t token)
     }
     char *environment[] = {variable, NULL};
 
-    int number = posix_spawn(NULL, "/proc/self/exe", actions, NULL, arguments, environment);
+    int errnum = posix_spawn(NULL, "/proc/self/exe", actions, NULL, arguments, environment);
     free(variable);
-    return number;
+    return errnum;
 }
 
 /* The gateway opens the socket, so that a request can wait in it while the process loads. */
@@ -174,18 +178,18 @@ static bool start_process(const struct paths *paths, int lock, uint64_t token, s
     }
 
     posix_spawn_file_actions_t actions;
-    int number = posix_spawn_file_actions_init(&actions);
-    if (number == 0) {
-        number = add_descriptors(&actions, listener, lock, paths->log);
-        if (number == 0) {
-            number = spawn_self(&actions, token);
+    int errnum = posix_spawn_file_actions_init(&actions);
+    if (errnum == 0) {
+        errnum = add_descriptors(&actions, listener, lock, paths->log);
+        if (errnum == 0) {
+            errnum = spawn_self(&actions, token);
         }
         posix_spawn_file_actions_destroy(&actions);
     }
     close(listener);
 
-    if (number != 0) {
-        error_set_errno(error, number, "cannot spawn a process that logs to %s", paths->log);
+    if (errnum != 0) {
+        error_set_errno(error, errnum, "cannot spawn a process that logs to %s", paths->log);
         return false;
     }
     return true;
@@ -252,13 +256,30 @@ bool sandbox_end_turn(struct sandboxes *sandboxes, const char *name, uint64_t to
     return request(&paths, "end", token, out_incarnation, error);
 }
 
+static bool wait_for_exit(const struct sandboxes *sandboxes, const char *name, struct error *error)
+{
+    uint64_t deadline_ns = deadline_after(EXIT_WAIT_MS);
+    bool runs = true;
+    while (probe(sandboxes, name, &runs, error)) {
+        if (!runs) {
+            return true;
+        }
+        if (deadline_has_passed(deadline_ns)) {
+            error_set(error, "it still runs %u ms after it has accepted the stop", EXIT_WAIT_MS);
+            return false;
+        }
+        pause_for(EXIT_POLL_MS);
+    }
+    return false;
+}
+
 bool sandbox_stop(struct sandboxes *sandboxes, const char *name, uint64_t token,
                   struct error *error)
 {
     struct paths paths = paths_of(sandboxes, name);
     uint64_t incarnation = 0;
     if (request(&paths, "stop", token, &incarnation, error)) {
-        return true;
+        return wait_for_exit(sandboxes, name, error);
     }
     /* The request also fails if the sandbox has ended before, which is as good as a stop. */
     bool runs = true;

@@ -25,10 +25,10 @@ struct stopper {
     pthread_t threads[THREAD_COUNT];
     size_t thread_count;
 
-    pthread_mutex_t mutex;    /* guards all that follows */
-    pthread_cond_t submitted; /* a stop was queued, or the stopper is closing */
-    pthread_cond_t finished;  /* a stop has ended */
-    struct stop queue[THREAD_COUNT];
+    pthread_mutex_t mutex;            /* guards all that follows */
+    pthread_cond_t submitted;         /* a stop was queued, or the stopper is closing */
+    pthread_cond_t finished;          /* a stop has ended */
+    struct stop queued[THREAD_COUNT]; /* in no order, since none waits for another */
     size_t queued_count;
     size_t pending_count; /* queued or running; at most THREAD_COUNT, so each has a thread */
     bool is_closing;
@@ -88,7 +88,7 @@ static bool dequeue_stop(struct stopper *stopper, struct stop *out_stop)
     bool has_stop = stopper->queued_count > 0;
     if (has_stop) {
         stopper->queued_count--;
-        *out_stop = stopper->queue[stopper->queued_count];
+        *out_stop = stopper->queued[stopper->queued_count];
     }
     pthread_mutex_unlock(&stopper->mutex);
     return has_stop;
@@ -133,9 +133,9 @@ struct stopper *stopper_create(struct leases *leases, struct sandboxes *sandboxe
 
     while (stopper->thread_count < THREAD_COUNT) {
         pthread_t *thread = &stopper->threads[stopper->thread_count];
-        int number = pthread_create(thread, NULL, run_stops, stopper);
-        if (number != 0) {
-            error_set_errno(error, number, "cannot start a thread for stops");
+        int errnum = pthread_create(thread, NULL, run_stops, stopper);
+        if (errnum != 0) {
+            error_set_errno(error, errnum, "cannot start a thread for stops");
             stopper_destroy(stopper);
             return NULL;
         }
@@ -169,7 +169,7 @@ void stopper_submit(struct stopper *stopper, const char *name, uint64_t token)
     while (stopper->pending_count == THREAD_COUNT) {
         pthread_cond_wait(&stopper->finished, &stopper->mutex);
     }
-    stopper->queue[stopper->queued_count] = stop;
+    stopper->queued[stopper->queued_count] = stop;
     stopper->queued_count++;
     stopper->pending_count++;
     pthread_cond_signal(&stopper->submitted);

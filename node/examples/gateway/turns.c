@@ -65,20 +65,20 @@ static void log_turn_failure(const struct turn *turn, struct error *error)
 static bool enter_sandbox(struct sandboxes *sandboxes, struct turn *turn, struct error *error)
 {
     uint64_t deadline_ns = deadline_after(START_WAIT_MS);
-    bool is_retry = false;
+    bool has_called_start = false;
     while (!sandbox_begin_turn(sandboxes, turn->name, turn->token, &turn->incarnation, error)) {
         if (deadline_has_passed(deadline_ns)) {
             error_wrap(error, "the sandbox is not ready after %u ms", START_WAIT_MS);
             return false;
         }
-        if (is_retry) {
-            pause_for(START_RETRY_MS);
+        if (has_called_start) {
+            pause_for(START_RETRY_MS); /* it is still loading, or another gateway is starting it */
         }
         if (!sandbox_start(sandboxes, turn->name, turn->token, error)) {
             error_wrap(error, "cannot start the sandbox");
             return false;
         }
-        is_retry = true;
+        has_called_start = true;
     }
     return true;
 }
@@ -199,9 +199,9 @@ struct turns *turns_create(struct leases *leases, struct sandboxes *sandboxes,
     }
 
     while (turns->worker_count < WORKER_COUNT) {
-        int number = pthread_create(&turns->workers[turns->worker_count], NULL, run_worker, turns);
-        if (number != 0) {
-            error_set_errno(error, number, "cannot start a thread for turns");
+        int errnum = pthread_create(&turns->workers[turns->worker_count], NULL, run_worker, turns);
+        if (errnum != 0) {
+            error_set_errno(error, errnum, "cannot start a thread for turns");
             turns_destroy(turns);
             return NULL;
         }
