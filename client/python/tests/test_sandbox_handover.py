@@ -64,6 +64,40 @@ async def test_by_default_a_pool_of_another_backend_gets_no_sandboxes(world, fle
         assert not fleet.backend.instances
 
 
+async def test_by_default_a_pool_that_names_no_backend_gets_no_sandboxes(world, fleet):
+    [leaving] = await gateways(fleet, 1, **DEFAULTS)
+
+    async def answer():  # as a pool of 0.14.0 does
+        while await fleet.peer.claim("pool/old", ttl_ms=TTL_MS):
+            await asyncio.sleep(0.1)
+    asyncio.create_task(answer())
+    await world.at(1)
+    assert await leaving.shutdown() == 0 and not fleet.backend.instances
+
+
+@pytest.mark.parametrize("script_ms", [0, 100_000], ids=["unowned", "adopted"])
+@pytest.mark.parametrize("stop, left", [(None, 0), ("last", 1), (False, 1)])
+async def test_the_last_script_stops_with_false_only_what_the_default_has_left(
+        world, fleet, script_ms, stop, left):
+    [worker] = await gateways(fleet, 1, **DEFAULTS)
+    first, last = await fleet.pool(**DEFAULTS), await fleet.pool(**DEFAULTS)
+    await worker.shutdown(stop=stop)
+    await world.at(world.ms + script_ms)
+    assert await first.shutdown(stop=False) == 0 and not fleet.stops
+    await world.at(world.ms + script_ms)
+    assert await last.shutdown(stop=False) == 0 and len(fleet.backend.instances) == left
+
+
+@pytest.mark.parametrize("script_ms", [0, 100_000], ids=["unowned", "adopted"])
+async def test_false_keeps_what_the_default_has_left_once_it_had_a_turn(world, fleet, script_ms):
+    worker, heir = await fleet.pool(**DEFAULTS), await fleet.pool(**DEFAULTS)
+    await warm(worker)
+    await worker.shutdown()
+    await world.at(world.ms + script_ms)
+    await warm(heir)
+    assert await heir.shutdown(stop=False) == 0 and not fleet.stops
+
+
 # --- stop="last" ---
 
 

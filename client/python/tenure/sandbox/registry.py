@@ -45,6 +45,7 @@ class Entry:
         is_verified: it was found fit for use, and the lease has been ours ever since.
         may_be_stopped: its lease has had a break since the backend last showed it. So if it is
             gone, another gateway may have stopped it. Also set if this pool has reported its end.
+        is_inherited: a pool's default exit has handed it over, and it has had no turn since.
         garbage_reason: why it will not be used again, and so need not wait for the idle timeout.
         spec_digest: of the specification that this gateway created it with.
         user: for whom this gateway has counted it; None if it has not, or does not know the user.
@@ -55,6 +56,7 @@ class Entry:
     custody: Custody = Custody.USED
     is_verified: bool = False
     may_be_stopped: bool = False
+    is_inherited: bool = False
     garbage_reason: EndReason | None = None
     spec_digest: str | None = None
     user: str | None = None
@@ -90,6 +92,7 @@ class Entry:
 
     def note_checked(self, is_fit: bool) -> None:
         self.is_verified, self.may_be_stopped = is_fit, not is_fit
+        self.is_inherited = False  # it may have had a turn elsewhere
 
     def begin_take(self, is_held: bool) -> bool:
         """True: an earlier take got no grant. It may have begun a new lease, so a later
@@ -104,7 +107,7 @@ class Entry:
             self.note_checked(is_fit=False)
 
     def begin_turn(self, is_single_use: bool) -> None:
-        self.is_verified = True
+        self.is_verified, self.is_inherited = True, False
         self.garbage_reason = EndReason.SINGLE_USE if is_single_use else None
         if self.custody is Custody.ADOPTED:
             self.custody = Custody.USED
