@@ -15,8 +15,8 @@ import pytest
 
 from tenure.testing import RealNode
 
-PAGES = ("docs/python.md", "docs/sandbox-pool.md", "client/python/README.md",
-         "client/python/examples/README.md")
+PAGES = ("docs/python.md", "docs/sandbox-pool.md", "docs/pool-reference.md",
+         "client/python/README.md", "client/python/examples/README.md")
 EXAMPLE = re.compile(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", re.DOTALL)
 OFFLINE = ("--quiet", "--no-index", "--no-build-isolation", "--no-deps", "--no-cache-dir")
 

@@ -15,14 +15,16 @@ from console import ROOT
 from harness import Cluster, Endpoint, Skip, free_port, leader_of, wait_until
 from redis_port import REDIS_SERVER, Wire, await_port, redis_cluster
 
-PAGE = pathlib.Path(ROOT, "docs/deerflow.md").read_text("utf-8")
+MANUAL = "\n".join(pathlib.Path(ROOT, "docs", page).read_text("utf-8")
+                   for page in ("deerflow.md", "pool-reference.md"))
 HAPROXY = f"{ROOT}/build/servers/usr/sbin/haproxy"
 TENURE = f"{os.environ['TENURE_BUILD']}/tenure"
 
 
 def block(word):
-    """The page's only block that has the word."""
-    (found,) = [text for text in re.findall(r"```\w+\n(.*?)```", PAGE, re.DOTALL) if word in text]
+    """The only block of the two pages that has the word."""
+    (found,) = [text for text in re.findall(r"```\w+\n(.*?)```", MANUAL, re.DOTALL)
+                if word in text]
     return found
 
 

@@ -8,7 +8,7 @@
             ...  # talk to sandbox.url
 
 ``AsyncPool`` is the implementation, and ``Pool`` runs it for blocking callers. Both use only the
-public Tenure client. Guide and reference: docs/sandbox-pool.md.
+public Tenure client. Guide: docs/sandbox-pool.md. Reference: docs/pool-reference.md.
 """
 
 from __future__ import annotations
