@@ -494,6 +494,7 @@ static bool fields_read(const msgpack_object *object, struct proto_field *fields
 
 static bool change_read(const msgpack_object *object, struct change *change)
 {
+    *change = (struct change){0}; /* some members are never sent */
     struct slots slots = slots_of(object, change_names, CHANGE_SLOT_NAMES);
     bool known = change_kind_of(slot_slice(&slots, CHANGE_SLOT_CHANGE), &change->kind);
     known = lease_state_of(slot_slice(&slots, CHANGE_SLOT_STATE), &change->state) && known;

@@ -198,9 +198,12 @@ bool access_may_read(const struct access *access, const struct caller *caller, s
     return authorize_rules(access->policy, caller, &need).kind <= RULING_KIND_UNRULED;
 }
 
-void access_hide_namespace(const struct access *access, const struct caller *caller,
-                           struct fields *status)
+void access_hide_names(const struct access *access, const struct caller *caller,
+                       struct fields *status)
 {
+    if (!access_may_read(access, caller, (struct slice){0})) {
+        fields_cut_text(status, "owner_shared", "");
+    }
     const char *name = fields_text(status, "memory_largest_namespace");
     if (name[0] != '\0' && !access_may_read(access, caller, slice_text(name))) {
         fields_cut_text(status, "memory_largest_namespace", "");

@@ -91,9 +91,10 @@ const char *access_check_watch(struct access *access, const struct caller *calle
  * namespaces if that is absent. Counts and logs nothing. */
 bool access_may_read(const struct access *access, const struct caller *caller, struct slice ns);
 
-/* Removes the name of the largest namespace from a status, unless the caller may read it. */
-void access_hide_namespace(const struct access *access, const struct caller *caller,
-                           struct fields *status);
+/* Removes from a status the names that the caller may not read: that of the largest namespace, and
+ * that of a shared owner, which may be from any namespace. */
+void access_hide_names(const struct access *access, const struct caller *caller,
+                       struct fields *status);
 
 /* Returns true if the caller has logged in with a token that the policy no longer has. */
 bool access_is_revoked(const struct access *access, const struct caller *caller);

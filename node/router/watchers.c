@@ -358,7 +358,8 @@ static size_t entry_len(const struct changes *changes)
 
 static size_t names_len(const struct change *change)
 {
-    return change->ns.len + change->key.len + change->owner.len + change->previous_owner.len;
+    return change->ns.len + change->key.len + change->owner.len + change->previous_owner.len +
+           change->permit_key.len;
 }
 
 static bool is_backlogged(const struct watchers *watchers, const struct watch_reader *reader)
@@ -379,6 +380,7 @@ static struct history_entry *entry_create(uint64_t index, const struct changes *
         change.key = keep_name(&names, change.key);
         change.owner = keep_name(&names, change.owner);
         change.previous_owner = keep_name(&names, change.previous_owner);
+        change.permit_key = keep_name(&names, change.permit_key);
         entry->changes[i] = change;
     }
     CHECK(names == (uint8_t *)entry + len);

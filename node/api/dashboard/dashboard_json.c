@@ -91,6 +91,9 @@ json_t *dashboard_json_change(const struct change *change)
 {
     json_t *object = name_lease(change->ns, change->key, change->state, change->token);
     dashboard_json_set(object, "change", json_string(change_kind_name(change->kind)));
+    if (change->permit_key.len > 0) {
+        dashboard_json_set(object, "permit", dashboard_json_text(change->permit_key));
+    }
     if (!dashboard_hides_holders(change->ns)) {
         dashboard_json_set(object, "owner", dashboard_json_text(change->owner));
         dashboard_json_set(object, "previous_owner", dashboard_json_text(change->previous_owner));
@@ -138,6 +141,11 @@ json_t *dashboard_json_description(struct slice ns, const struct proto_reply *re
     dashboard_json_set(object, "lease",
                        is_leased ? dashboard_json_lease(&reply->leases[0], reply->clock_ms)
                                  : json_null());
+    json_t *permits = json_array();
+    for (uint32_t i = 0; i < description->permit_count; i++) {
+        dashboard_json_append(permits, dashboard_json_text(description->permits[i].key));
+    }
+    dashboard_json_set(object, "permits", permits);
     set_amount(object, "used", description->used);
     dashboard_json_set(object, "holding", dashboard_json_u64(description->holding));
     dashboard_json_set(object, "waiting", dashboard_json_u64(description->waiting));
@@ -201,7 +209,9 @@ static json_t *json_of_share(const struct share_view *share, uint64_t clock_ms)
     dashboard_json_set(object, "waits", json_boolean(share->waiting));
     dashboard_json_set(object, "key", dashboard_json_text(share->key));
     dashboard_json_set(object, "owner", dashboard_json_text(share->owner));
-    if (!share->waiting) {
+    if (share->waiting) {
+        dashboard_json_set(object, "blocked_key", dashboard_json_text(share->blocked_key));
+    } else {
         dashboard_json_set(object, "state", json_string(lease_state_name(share->state)));
         dashboard_json_set(object, "token", dashboard_json_u64(share->token));
         dashboard_json_set(object, "left_ms",

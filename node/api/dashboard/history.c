@@ -14,7 +14,7 @@ struct stored_change {
     uint64_t number;
     uint64_t at_ms;
     struct change change; /* its slices point into `names` */
-    uint8_t names[NAMESPACE_LEN_MAX + KEY_LEN_MAX + 2 * OWNER_LEN_MAX];
+    uint8_t names[NAMESPACE_LEN_MAX + 2 * KEY_LEN_MAX + 2 * OWNER_LEN_MAX];
 };
 
 /* A count is that of all items ever stored. Item n of a ring is at the index n % its size. */
@@ -118,7 +118,8 @@ static uint64_t age_ms(const struct history *history, uint64_t now_ns)
 static void copy_names(struct stored_change *stored)
 {
     struct change *change = &stored->change;
-    struct slice *names[] = {&change->ns, &change->key, &change->owner, &change->previous_owner};
+    struct slice *names[] = {&change->ns, &change->key, &change->owner, &change->previous_owner,
+                             &change->permit_key};
     size_t len = 0;
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         struct slice *name = names[i];

@@ -61,6 +61,7 @@ struct search {
     uint8_t owner[OWNER_LEN_MAX];
     size_t owner_len; /* 0: any owner */
     uint32_t limit;
+    bool only_counts; /* matching leases are counted, and not listed */
 
     /* The namespace that is being searched. The search continues in it behind the key in
      * `after`. */
@@ -85,6 +86,7 @@ struct search {
     bool calling;
     unsigned steps;
     uint64_t examined;
+    uint64_t matched;
     json_t *found; /* owned; an array of the matches so far, or an object of counts by name */
 };
 
@@ -182,6 +184,7 @@ static const char *read_query(struct search *search, const struct http_request *
     }
     search->asks_why = (search->kind == SEARCH_KIND_SHARES || search->kind == SEARCH_KIND_QUEUES) &&
                        http_query(request, "why", &value);
+    search->only_counts = http_query(request, "count", &value);
     search->limit = LEASE_SEARCH_LIMIT_MAX;
     if (http_query(request, "limit", &value)) {
         uint64_t limit = 0;
@@ -271,8 +274,8 @@ static void on_step(void *ctx, uint64_t now_ns)
         .after = after.len > 0 ? after : (struct slice){0},
     };
     if (search->ns_has_more) {
-        bool all_match =
-            search->query_len == 0 && search->state == 0 && search->kind == SEARCH_KIND_LEASES;
+        bool lists_all = search->query_len == 0 && search->state == 0 &&
+                         search->kind == SEARCH_KIND_LEASES && !search->only_counts;
         search->asked.method =
             search->kind == SEARCH_KIND_QUEUES ? PROTO_METHOD_QUEUES : PROTO_METHOD_LIST;
         search->asked.op.ns = ns;
@@ -281,7 +284,7 @@ static void on_step(void *ctx, uint64_t now_ns)
                                      ? slice_from(search->owner, search->owner_len)
                                      : (struct slice){0};
         search->asked.limit =
-            all_match ? search->limit - (uint32_t)json_array_size(search->found) : STEP_LEASES;
+            lists_all ? search->limit - (uint32_t)json_array_size(search->found) : STEP_LEASES;
     }
     if (search->kind == SEARCH_KIND_SHARES) {
         search->asked.method = PROTO_METHOD_DESCRIBE;
@@ -396,7 +399,11 @@ static void take_leases(struct search *search, const struct proto_reply *reply)
         const struct lease_view *lease = &reply->leases[count++];
         folded += bytes_to_fold(search, lease->key);
         folded += dashboard_hides_holders(lease->ns) ? 0 : bytes_to_fold(search, lease->owner);
-        if (lease_matches(search, lease)) {
+        if (!lease_matches(search, lease)) {
+            continue;
+        }
+        search->matched++;
+        if (!search->only_counts) {
             dashboard_json_append(search->found, dashboard_json_lease(lease, reply->clock_ms));
         }
     }
@@ -584,6 +591,9 @@ static void search_answer(struct search *search, bool has_more)
                                                               : "leases";
     dashboard_json_set(answer, member, json_incref(search->found));
     dashboard_json_set(answer, "examined", dashboard_json_u64(search->examined));
+    if (search->only_counts) {
+        dashboard_json_set(answer, "matched", dashboard_json_u64(search->matched));
+    }
     dashboard_json_set(answer, "next", next);
     dashboard_json_reply(search->request, answer);
     search_destroy(search);

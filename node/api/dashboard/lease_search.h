@@ -10,6 +10,7 @@
  *   owner      only the leases of exactly this owner
  *   namespace  only those of this namespace
  *   limit      1..LEASE_SEARCH_LIMIT_MAX matches; absent: the maximum
+ *   count      list no lease, and answer with "matched": their number in the part examined
  *   ns, after  begin behind this key of this namespace; absent: at the first lease
  *
  *   {"leases": [...], "examined": count, "next": {"ns": ..., "after": ...} or null at the end}

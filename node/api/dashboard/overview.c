@@ -8,11 +8,6 @@
 #include "node/api/access.h"
 #include "node/api/dashboard/dashboard_json.h"
 
-/* The field of the node's status that the dashboard omits. It holds the name of a lease owner,
- * which for a Redis lock may be the lock's secret value; the field has no namespace by which to
- * tell. */
-#define FIELD_WITHHELD "owner_shared"
-
 static json_t *object_of_fields(const struct proto_field *items, uint32_t count);
 static json_t *list_buckets(const struct histogram *histogram);
 static json_t *list_members(const struct service_node *node, const struct dispatch *dispatch);
@@ -26,7 +21,7 @@ json_t *overview_build(const struct service_node *node, const struct dispatch *d
     struct fields fields;
     fields_init(&fields);
     node->status(node->ctx, &fields);
-    access_hide_namespace(node->access, caller, &fields);
+    access_hide_names(node->access, caller, &fields);
     dashboard_json_set(overview, "status", object_of_fields(fields.items, fields.count));
     dashboard_json_set(overview, "findings", list_findings(&fields));
     fields_deinit(&fields);
@@ -46,10 +41,8 @@ static json_t *object_of_fields(const struct proto_field *items, uint32_t count)
 {
     json_t *object = json_object();
     for (uint32_t i = 0; i < count; i++) {
-        const char *name = (const char *)items[i].name.base;
-        if (strcmp(name, FIELD_WITHHELD) != 0) {
-            dashboard_json_set(object, name, dashboard_json_field(&items[i]));
-        }
+        dashboard_json_set(object, (const char *)items[i].name.base,
+                           dashboard_json_field(&items[i]));
     }
     return object;
 }

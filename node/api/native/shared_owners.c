@@ -13,6 +13,7 @@ struct writer {
     struct tree_node node;
     struct list link;
     uint64_t shared_until_ns;
+    bool is_secret; /* the owner name is the value of a Redis lock */
 
     /* The processes that made writes under this owner name, most recent first; 0 in unused
      * slots. */
@@ -58,6 +59,7 @@ void shared_owners_see(struct shared_owners *owners, struct slice ns, struct sli
     id[owner.len] = '\0';
     memcpy(id + owner.len + 1, ns.base, ns.len);
     struct writer *writer = find_or_create(owners, slice_from(id, owner.len + 1 + ns.len));
+    writer->is_secret = slice_starts_with(ns, slice_text("redis:"));
     list_remove(&writer->link);
     list_append(&owners->recent, &writer->link);
 
@@ -79,7 +81,7 @@ unsigned shared_owners_count(const struct shared_owners *owners, uint64_t now_ns
     {
         const struct writer *writer = CONTAINER_OF(link, struct writer, link);
         if (now_ns < writer->shared_until_ns) {
-            *out_owner = writer->id;
+            *out_owner = writer->is_secret ? "(hidden)" : writer->id;
             count++;
         }
     }

@@ -47,7 +47,8 @@ void shared_owners_see(struct shared_owners *owners, struct slice ns, struct sli
                        int32_t pid, uint64_t now_ns);
 
 /* Returns the number of owners that several processes share. Sets *out_owner to the one that wrote
- * most recently, or to ""; the string is valid until the next shared_owners_see(). */
+ * most recently, or to ""; the string is valid until the next shared_owners_see(). In place of
+ * the value of a Redis lock, which lets anybody release that lock, it is "(hidden)". */
 unsigned shared_owners_count(const struct shared_owners *owners, uint64_t now_ns,
                              const char **out_owner);
 

@@ -92,8 +92,9 @@ function addCount(kind, count) {
 
 function addChange(change) {
   const ns = change.ns !== "default" && html("span", { class: "ns" }, change.ns);
-  add(groupOf(change.change), tagOf(change.change), [name(change.key), ns], holders(change),
-    Number(change.ago_ms ?? 0));
+  const permit = change.permit && html("span", { class: "permit" }, name(change.permit));
+  add(groupOf(change.change), tagOf(change.change), [permit, name(change.key), ns],
+    holders(change), Number(change.ago_ms ?? 0));
   addCount(change.change, 1);
 }
 

@@ -64,6 +64,34 @@ export function showRows(body, rows) {
   [...body.rows].slice(rows.length).forEach((row) => row.remove());
 }
 
+// For rows that come, go and move: each item keeps its row, and with it the keyboard's focus.
+export function showItems(body, items, cellsOf) {
+  const focused = document.activeElement;
+  const wanted = new Set(items.map(idOfKey));
+  [...body.rows].filter((row) => !wanted.has(row.dataset.id)).forEach((row) => row.remove());
+  const rows = new Map([...body.rows].map((row) => [row.dataset.id, row]));
+  items.forEach((item, index) => {
+    const row = rows.get(idOfKey(item)) ?? html("tr", { "data-id": idOfKey(item) });
+    if (body.rows[index] !== row) {
+      body.insertBefore(row, body.rows[index] ?? null);
+    }
+    setChildren(row, ...cellsOf(item));
+  });
+  if (body.contains(focused)) {
+    focused.focus({ preventScroll: true }); // a row that moves loses the focus
+  }
+}
+
+export const idOfKey = ({ ns, key }) => `${ns} ${key}`;
+
+export const wordsOf = (query) => query.split(" ").filter(Boolean);
+
+const folded = (text) => text.toLowerCase().toUpperCase();
+
+// The rule of the node's search: each word occurs in one of the names, in any case.
+export const matches = (query, ...names) =>
+  wordsOf(folded(query)).every((word) => folded(names.join(" ")).includes(word));
+
 export const isPressed = (button) => button.getAttribute("aria-pressed") === "true";
 export const setPressed = (button, pressed) => button.setAttribute("aria-pressed", pressed);
 

@@ -6,6 +6,7 @@ import { whyFacts } from "./why.js";
 const REFRESH_MS = 1000;
 
 let shown = null; // {ns, key}; an answer is dropped when another key has been opened
+let lastPermits = []; // of the last lease that the dialog has shown for this key
 let refreshAt = 0;
 
 const code = (text) => html("code", {}, visible(text));
@@ -33,6 +34,23 @@ const leaseFacts = (lease) => ({
   "Identity": lease.identity && opaque(lease.identity),
 });
 
+const keyList = (keys) => keys.length > 0 &&
+  html("span", {}, ...keys.flatMap((key, index) => [index > 0 && ", ", code(key)]));
+
+// The state of a key without a lease. A semaphore's waiter has a key of its own, which is not leased
+// before the semaphore has room.
+function stateOf({ used, holding, shares }) {
+  if (!used) {
+    return "locked by an exclusive permit";
+  }
+  if (holding !== "0") {
+    return `shared, with ${plural(holding, "holder")}`;
+  }
+  const blockers = new Set(shares.filter((share) => share.key === shown.key)
+    .map((share) => share.blocked_key).filter((key) => key && key !== shown.key));
+  return blockers.size > 0 ? html("span", {}, "waits for ", keyList([...blockers])) : "free";
+}
+
 function showFacts(facts) {
   setChildren($("lease-facts"), ...Object.entries({ Namespace: code(shown.ns), ...facts })
     .filter(([, value]) => value)
@@ -47,11 +65,12 @@ async function refresh() {
     return;
   }
   refreshAt = Date.now() + REFRESH_MS;
-  const { error, lease, used, holding, why } = reply;
+  const { error, lease, permits, why } = reply;
   setText($("lease-error"), error ? `This may no longer be true: ${error.message}.` : "");
   if (!error) {
-    showFacts(lease ? leaseFacts(lease) : { State: !used ? "locked by an exclusive permit"
-      : holding === "0" ? "free" : `shared, with ${plural(holding, "holder")}` });
+    lastPermits = lease ? permits : lastPermits;
+    showFacts(lease ? { "Permit on": keyList(permits), ...leaseFacts(lease) }
+      : { "Had a permit on": keyList(lastPermits), "State": stateOf(reply) });
     setChildren($("lease-why"), ...whyFacts(why));
   }
 }
@@ -59,6 +78,7 @@ async function refresh() {
 // Takes a lease, which is shown until the node answers, or only its `ns` and `key`.
 export function showDetails(lease) {
   shown = { ns: lease.ns, key: lease.key };
+  lastPermits = [];
   setText($("lease-key"), visible(lease.key));
   setText($("lease-error"), "");
   showFacts(lease.token && leaseFacts(lease));

@@ -5,6 +5,7 @@ import { nameOf } from "./cluster.js";
 const MIB = 1048576n;
 
 function show(tone, verdict, summary) {
+  document.body.classList.toggle("serving", tone === "good" || tone === "warn");
   $("health").dataset.tone = tone;
   setText($("verdict"), verdict);
   setText($("summary"), visible(summary));

@@ -1,11 +1,12 @@
 // The table of leases. The node examines a bounded part of its table for each request, so a search
 // asks again until it has a page. The node knows only the order of namespace and key. For any
 // other, the page fetches the first SORTED_MAX matches, sorts those, and says so if there are more.
-import { $, ask, duration, exact, html, name, ownerName, plural, route, setChildren, setPressed,
-  setText, withheld } from "./common.js";
+import { $, ask, duration, exact, html, idOfKey, matches, name, ownerName, plural, route,
+  setChildren, setPressed, setText, showItems, withheld } from "./common.js";
 import { showDetails } from "./details.js";
 import { findHolders } from "./holders.js";
 import { permitKeyOf } from "./queues.js";
+import { countMatches } from "./total.js";
 import { onView, setView, view } from "./view.js";
 
 const PAGE = 25;
@@ -35,7 +36,7 @@ let refreshAt = 0;
 let typing = 0;
 let mayHavePermits = true;
 
-const idOf = (lease) => `${lease.ns} ${lease.key}`;
+const isFiltered = () => Boolean(view.q.trim() || view.state || view.owner || view.namespace);
 
 function cells(lease) {
   const permitKey = lease.permit ?? permitKeyOf(lease);
@@ -47,7 +48,9 @@ function cells(lease) {
       html("button", { type: "button" }, name(lease.key)),
       lease.state === "del" && html("span", { class: "tag teardown" }, "teardown"))),
     html("td", { class: "ns" }, name(lease.ns)),
-    html("td", { class: "owner" }, lease.hidden ? withheld() : ownerName(lease.owner)),
+    html("td", { class: "owner" }, lease.hidden ? withheld()
+      : html("button", { type: "button", "aria-label": `Show only the leases of ${lease.owner}` },
+        ownerName(lease.owner))),
     html("td", { class: "token" }, lease.token),
     html("td", { class: "left" },
       lease.ttl_ms &&
@@ -57,27 +60,8 @@ function cells(lease) {
   ];
 }
 
-// A lease keeps its row, and with it the keyboard's focus.
-function showRows() {
-  const body = $("lease-rows");
-  const focused = document.activeElement;
-  const wanted = new Set(leases.map(idOf));
-  [...body.rows].filter((row) => !wanted.has(row.dataset.id)).forEach((row) => row.remove());
-  const rows = new Map([...body.rows].map((row) => [row.dataset.id, row]));
-  leases.forEach((lease, index) => {
-    const row = rows.get(idOf(lease)) ?? html("tr", { "data-id": idOf(lease) });
-    if (body.rows[index] !== row) {
-      body.insertBefore(row, body.rows[index] ?? null);
-    }
-    setChildren(row, ...cells(lease));
-  });
-  if (body.contains(focused)) {
-    focused.focus({ preventScroll: true }); // a row that moves loses the focus
-  }
-}
-
 function show(note, title, ...hint) {
-  showRows();
+  showItems($("lease-rows"), leases, cells);
   $("lease-table").hidden = leases.length === 0;
   $("leases-empty").hidden = leases.length > 0;
   setChildren($("leases-empty"), html("strong", {}, title), ...hint);
@@ -86,19 +70,30 @@ function show(note, title, ...hint) {
   $("next").setAttribute("aria-disabled", !nextStart);
 }
 
-function showResult(...notes) {
+// Words the number of matches. `total` is a count that may be some seconds old, or null.
+function ofTotal(total, shownCount) {
+  if (!nextStart) {
+    return ` of ${plural(shownCount, "lease")}`;
+  }
+  const count = Math.max(total?.count ?? 0, shownCount + 1);
+  return total ? ` of ${total.isWhole ? "" : "at least "}${plural(count, "lease")}` : "";
+}
+
+function showResult(total, ...notes) {
   const first = (starts.length - 1) * PAGE;
-  const range = leases.length > 0 && `${exact(first + 1)}–${exact(first + leases.length)}`;
+  const range = leases.length > 0 &&
+    `${exact(first + 1)}–${exact(first + leases.length)}${ofTotal(total, first + leases.length)}`;
   const count = first === 0 && !nextStart && plural(leases.length, "lease");
   const text = [range && (count || range), ...notes].filter(Boolean).join(" · ");
   if (first > 0) {
     show(text, "No more leases");
-  } else if (view.q.trim() || view.state || view.owner || view.namespace) {
+  } else if (isFiltered()) {
     show(text, "No lease matches", view.q.trim() &&
       html("span", {}, "Each word must stand in the key, the owner or the namespace."));
   } else {
-    show(text, "No leases yet", html("span", {}, "The first one takes a single command:"),
-      html("code", {}, "tenure claim box-1 --owner gateway-a --ttl 5m"));
+    show(text, "No leases yet",
+      html("span", { class: "if-serving" }, "The first one takes a single command:"),
+      html("code", { class: "if-serving" }, "tenure claim box-1 --owner gateway-a --ttl 5m"));
   }
 }
 
@@ -114,17 +109,17 @@ function choosePage(found, order) {
 
 // The node's order. A space sorts before every character of a namespace.
 function byBytes(a, b) {
-  const [left, right] = [a, b].map((lease) => new TextEncoder().encode(idOf(lease)));
+  const [left, right] = [a, b].map((lease) => new TextEncoder().encode(idOfKey(lease)));
   const at = left.findIndex((byte, index) => byte !== right[index]);
   return at < 0 ? left.length - right.length : left[at] - (right[at] ?? -1);
 }
 
 // Merges the holders behind `start` into the leases that the node has found from there.
 function withHolders(found, holders, start) {
-  const all = new Map(found.map((lease) => [idOf(lease), lease]));
+  const all = new Map(found.map((lease) => [idOfKey(lease), lease]));
   for (const holder of holders) {
     if (!start.ns || byBytes(holder, { ns: start.ns, key: start.after }) > 0) {
-      all.set(idOf(holder), { ...holder, ...all.get(idOf(holder)) });
+      all.set(idOfKey(holder), { ...holder, ...all.get(idOfKey(holder)) });
     }
   }
   return [...all.values()].sort(byBytes);
@@ -164,6 +159,14 @@ async function search() {
   }
   const shared = filter.q && mayHavePermits
     ? await findHolders(filter).catch(() => ({ hasMore: true })) : {};
+  // The node does not count the holders that match only with the name of their semaphore.
+  const uncounted = (shared.holders ?? [])
+    .filter((holder) => !matches(filter.q, holder.ns, holder.key, holder.owner)).length;
+  const isOnePage = starts.length === 1 && found.length + uncounted <= PAGE;
+  const counted = isFiltered() && !isOnePage && own === run &&
+    await countMatches(filter).catch(() => null);
+  const total = counted
+    ? { count: counted.count + uncounted, isWhole: counted.isWhole && !shared.hasMore } : null;
   if (own !== run) {
     return;
   }
@@ -171,7 +174,7 @@ async function search() {
   requests = Math.max(requests, shared.requests ?? 0);
   const isLong = examined > REFRESHED_LEASES_MAX;
   refreshAt = isLong ? Infinity : Date.now() + REFRESH_MS * requests;
-  showResult(shared.hasMore && "some holders of semaphores may be missing", isLong &&
+  showResult(total, shared.hasMore && "some holders of semaphores may be missing", isLong &&
     `searched ${plural(examined, "lease")}; Enter in the search field repeats it`);
 }
 
@@ -245,7 +248,9 @@ $("next").addEventListener("click", () => {
 });
 $("lease-rows").addEventListener("click", (event) => {
   const row = event.target.closest("tr");
-  if (row && (event.target.closest("button") || getSelection().isCollapsed)) {
+  if (event.target.closest("td.owner button")) {
+    changeView({ owner: leases[row.sectionRowIndex].owner });
+  } else if (row && (event.target.closest("button") || getSelection().isCollapsed)) {
     showDetails(leases[row.sectionRowIndex]);
   }
 });
