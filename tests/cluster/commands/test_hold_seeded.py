@@ -58,7 +58,7 @@ class Holder:
 
     def expect_killed_for_rival(self, node):
         """A watchdog that has woken may have to wait for a processor, which is the limit that
-        docs/hold.md states for a paused machine. One that sleeps must have killed the command."""
+        docs/cli.md states for a paused machine. One that sleeps must have killed the command."""
         with node.api() as api:
             def claim():
                 return api.claim(self.key, owner="rival", ttl_ms=60000, wait_ms=2000)["outcome"]

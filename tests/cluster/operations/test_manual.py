@@ -61,6 +61,10 @@ def case_manual_hold():
     return f"{follow_tour('docs/hold.md', 'build/hold')} commands"
 
 
+def case_manual_cli():
+    return f"{follow_tour('docs/cli.md', 'build/cli')} commands"
+
+
 def sandboxes_of_tour():
     return subprocess.check_output(["docker", "ps", "-aq", "--filter=label=tenure.pool=tour"],
                                    text=True).split()
