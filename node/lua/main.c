@@ -66,7 +66,8 @@ int main(int argc, char **argv)
 {
     bool is_large = argc == 2 && strcmp(argv[1], LUA_BUDGET_LARGE) == 0;
     if (!is_large && (argc != 2 || strcmp(argv[1], LUA_BUDGET_SMALL) != 0)) {
-        (void)fputs("tenured starts this program to run Lua scripts; see redis.md.\n", stderr);
+        (void)fputs("tenured starts this program to run Lua scripts; see redis-reference.md.\n",
+                    stderr);
         return 2;
     }
     struct job job = {0};

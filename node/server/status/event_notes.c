@@ -57,7 +57,7 @@ static const struct row {
     {NAMES("redis_lua_lost"), CULPRIT_CLIENT, {"why", "budget"},
      "The process that runs the scripts of Redis clients was ended, and a script may have failed.",
      "The node starts a new process by itself. If this recurs, find the script that exceeds the "
-     "limits in redis.md, \"Scripts\"."},
+     "limits in redis-reference.md, \"Scripts\"."},
     {NAMES("link_refused"), CULPRIT_PEER, {"address", "why"},
      "Connections between this node and another keep being refused.",
      "Run `tenure doctor` on the host at that address. If its node was removed or belongs to "

@@ -196,8 +196,8 @@ static const struct warning warnings[] = {
             "it knows by their SHA-1."),
     WARNING("redis_refused", detect_redis_refused,
             "A client that cannot renew its lock may go on as if it held it. Find the client, and "
-            "see redis.md for what is offered. The log has each refusal as redis_command_refused. "
-            "The warning ends ten minutes after the last."),
+            "see redis-reference.md for what is offered. The log has each refusal as "
+            "redis_command_refused. The warning ends ten minutes after the last."),
     WARNING("certificate_retained", detect_certificate_retained,
             "Put a certificate and its own key there before you restart this node. The node reads "
             "them again by itself."),

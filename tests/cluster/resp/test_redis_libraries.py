@@ -300,7 +300,7 @@ def case_redis_library_cut(language):
 
 def run_example(language, cluster, change=lambda text: text):
     kind = {"node": "js"}.get(language, language)
-    (text,) = [block for block in blocks_of("redis.md", kind) if "mymaster" in block]
+    (text,) = blocks_of("redis-reference.md", kind)
     suffix = {"python": "py", "node": "mjs"}.get(language, language)
     path = write(cluster, f"example.{suffix}", change(at_nodes(text, cluster)).encode())
     if language == "go":
