@@ -136,7 +136,6 @@ def case_json_example_node_slow_link():
 
 NODE_PROGRAM = """
 import assert from "node:assert/strict";
-import { LeaseLost } from "./lock.mjs";
 assert.throws(() => new Tenure({ urls: ["node1:7421"] }), TypeError);
 assert.throws(() => new Tenure({ urls: ["http://node1"], ttlMs: 10 }), RangeError);
 await assert.rejects(tenure.hold("", () => {}), /INVALID/);
@@ -163,8 +162,8 @@ def case_json_example_node_imported():
     """The program of docs/node.md with a node that is down, and then the errors of each call."""
     needs("node")
     with open(os.path.join(EXAMPLES, "../../../docs/node.md"), encoding="utf-8") as page:
-        first, _, semaphore = (part.split("```")[0] for part in page.read().split("```js\n")[1:])
-    program = (first + semaphore).replace("tenure-client", "./lock.mjs")
+        blocks = [part.split("```")[0] for part in page.read().split("```js\n")[1:]]
+    program = "".join(blocks).replace("tenure-client", "./lock.mjs")
     with Cluster(1, options=HTTP) as cluster, cluster.nodes[0].api() as api:
         ports = free_port(), free_port(), port_of(cluster.nodes[0])
         for number, port in enumerate(ports, 1):
@@ -178,7 +177,10 @@ def case_json_example_node_imported():
         with Example(cluster, command, {"PATH": os.environ["PATH"]}) as example:
             example.token()
             check(example.lines("deploying"), "the page's program runs")
+            check(example.lines("reporting") and not api.owner_of("report"),
+                  "the page's `await using` runs and releases")
             check(example.lines("exporting"), "the page's semaphore runs")
+            check(example.lines("leading"), "the page's election runs")
             check(not api.result("describe", key="taken")["waiting"], "a ticket is left")
             check(not api.owner_of("job") and not api.owner_of("deploy"), "a lease is left")
             api.take("lost", owner="other", ttl_ms=600000)
