@@ -339,7 +339,8 @@ def first_examples(folder):
         program = folder / f"first-{os.path.basename(page)}.py"
         program.write_text(first_block(page, "python"))
         yield page, f"{sys.executable} {program}"
-    yield "docs/installing.md", first_command("docs/installing.md", "sh(?=\ntenure)", "tenure hold")
+    yield "docs/getting-started.md", first_command(
+        "docs/getting-started.md", r"console(?=\n\$ tenure hold)", "tenure hold")
     yield "docs/hold.md", first_command("docs/hold.md", "console", "tenure hold")
     yield "docs/concepts.md", first_command("docs/concepts.md", r"console(?=\n\$ tenure)", "tenure")
     yield "docs/remote.md", (f"TENURE_SOCKET=tenure://{closed}?token_file=app.token "

@@ -70,16 +70,17 @@ def case_installed_links(manual: pathlib.Path) -> None:
 
 
 def case_installed_first_lock(manual: pathlib.Path, build: pathlib.Path) -> None:
-    """The block of installing.md runs, and so does the installed copy of the README's program."""
+    """The commands of getting-started.md run, with the installed copy of the README's program."""
     program = manual / "client/python/examples/lock.py"
-    check(f"```python\n{program.read_text()}```" in (ROOT / "README.md").read_text("utf-8"),
-          "lock.py differs from the program in the README")
-    section = (manual / "installing.md").read_text("utf-8").split("## Take a first lock\n")[1]
-    *commands, stop = section.split("```")[1].splitlines()[1:]
-    script = "\n".join([f"trap '{stop}' EXIT", *commands, f"/usr/bin/python3 -B {program}"])
+    page = (manual / "getting-started.md").read_text("utf-8")
+    for text in (page, (ROOT / "README.md").read_text("utf-8")):
+        check(f"```python\n{program.read_text()}```" in text, "a page has another lock.py")
+    *commands, stop = re.findall(r"(?m)^\$ (.*)", page)
+    script = "\n".join([f"trap '{stop}' EXIT", *commands])
+    script = script.replace("python3 lock.py", f"/usr/bin/python3 -B {program}")
     said = run("env", "-C", manual.parents[2], f"PATH={build}:{os.environ['PATH']}",
                f"PYTHONPATH={ROOT}/client/python", "sh", "-ec", script)
-    check(said.count("only one of us runs") == 2, said)
+    check(said.count("only one of us runs") == 3, said)
 
 
 def fields_in_source() -> set[str]:

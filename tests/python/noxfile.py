@@ -17,7 +17,7 @@ PYTEST = ("pytest", "pytest-timeout", "pytest-xdist", "msgpack")
 CLIENT = ("blockbuster", "nest-asyncio", "uvloop")
 FRAMEWORKS = ("celery[redis]", "django", "eventlet", "fastapi", "gevent", "gunicorn", "nuitka",
               "psycopg2-binary", "uvicorn")
-TOOLS = ("build", "mypy", "pip", "pyright[nodejs]", "setuptools", "twine", "ty", "uv")
+TOOLS = ("build", "fastapi", "mypy", "pip", "pyright[nodejs]", "setuptools", "twine", "ty", "uv")
 # These depend on bytecode, frames, the collector, signals or the standard library's internals.
 BY_INTERPRETER = ("interpreters", "lock", "lock_callers", "lock_idioms", "lock_letting_go",
                   "lock_letting_go_threads", "lock_methods", "lock_rules", "interrupts", "endings",
@@ -67,6 +67,7 @@ def frameworks(session, is_pinned=True):
     """The manual's recipes, and the client under gevent, eventlet and Nuitka."""
     pytest(session, FRAMEWORKS, "tests/cluster/operations/test_recipes.py",
            "-k", "not dev_remote and not cron",  # the cron recipes use no Python
+           "tests/cluster/operations/test_python_guide.py",
            "tests/python/test_hosted.py", "tests/python/with_nuitka.py", is_pinned=is_pinned)
 
 

@@ -1,7 +1,7 @@
 """Installs the package outside the checkout, as a user does, and runs the examples of its pages.
 
 Each `python` block is a program of its own, or a file for pytest if it has tests. A `text` block
-right after it is what it must print.
+right after it is what it must print. The files that need a driver are in test_python_guide.py.
 """
 import glob
 import os
@@ -15,9 +15,10 @@ import pytest
 
 from tenure.testing import RealNode
 
-PAGES = ("docs/python.md", "docs/sandbox-pool.md", "docs/pool-reference.md",
+PAGES = ("docs/python.md", "docs/python-api.md", "docs/sandbox-pool.md", "docs/pool-reference.md",
          "client/python/README.md", "client/python/examples/README.md")
 EXAMPLE = re.compile(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", re.DOTALL)
+DRIVEN = ("# worker.py", "# service.py", "# conftest.py")
 OFFLINE = ("--quiet", "--no-index", "--no-build-isolation", "--no-deps", "--no-cache-dir")
 
 
@@ -68,7 +69,8 @@ def case_installed(pytestconfig):
     examples = []
     for page in PAGES:
         with open(os.path.join(root, page), encoding="utf-8") as text:
-            examples += EXAMPLE.findall(text.read())
+            examples += [(code, output) for code, output in EXAMPLE.findall(text.read())
+                         if not code.startswith(DRIVEN)]
     assert len(examples) >= 10
     build = os.environ["TENURE_BUILD"]
     with tempfile.TemporaryDirectory(prefix="tenure-") as folder:

@@ -76,7 +76,7 @@ def test_installs(source, tmp_path, installer, kind):
 @pytest.mark.parametrize("checker", CHECKERS)
 def test_examples_of_the_manual_have_right_types(checker, tmp_path):
     (tmp_path / "uses.py").write_text(USES)
-    for page in ("README.md", *PAGES[:3]):
+    for page in ("README.md", *PAGES[:4]):
         for number, (code, _) in enumerate(EXAMPLE.findall((ROOT / page).read_text("utf-8"))):
             (tmp_path / f"{re.sub('[^a-zA-Z]', '_', page)}_{number}.py").write_text(code)
     assert len(files := list(tmp_path.iterdir())) >= 15

@@ -21,6 +21,7 @@ BLOCK = re.compile(r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<body>.*?)^ *
                    r"|(?<=\n\n) {4}[^\n]*", re.MULTILINE | re.DOTALL)
 SOURCES = ("client", "deploy", "docs", "fsm", "node", "raft", "tests")
 MODULE = re.compile(r"(?:uvicorn|gunicorn|celery -A) (\w+)")
+TEARDOWN = "Teardown and adoption"  # the section of gateways.md that needs no Docker
 
 
 def blocks_not_run(text, fresh):
@@ -53,8 +54,21 @@ def case_readme():
     return f"{follow_tour('README.md', 'build/tour')} commands"
 
 
+def case_manual_getting_started():
+    return f"{follow_tour('docs/getting-started.md', 'tenure-dev')} commands"
+
+
 def case_manual_concepts():
-    return f"{follow_tour('docs/concepts.md', 'build/concepts')} commands"
+    with checkout("tenure-dev") as shell:
+        reader = Reader({"$": shell})
+        reader.follow("docs/getting-started.md", wanted="Start a cluster".__eq__)
+        return f"{reader.follow('docs/concepts.md')} commands"
+
+
+def case_manual_teardown():
+    with checkout("build/teardown") as shell:
+        count = Reader({"$": shell}).follow("docs/gateways.md", wanted=TEARDOWN.__eq__)
+    return f"{count} commands"
 
 
 def case_manual_hold():
@@ -85,7 +99,8 @@ def case_manual_gateways():
     try:
         with Network(2) as network, checkout("none", network.on(0)) as shell:
             shell.run(f"PATH=$PATH:{os.path.dirname(shutil.which('docker'))}")
-            return f"{Reader({'$': shell}).follow('docs/gateways.md')} commands"
+            count = Reader({"$": shell}).follow("docs/gateways.md", wanted=TEARDOWN.__ne__)
+            return f"{count} commands"
     finally:
         for sandbox in sandboxes_of_tour():
             subprocess.run(["docker", "rm", "-f", sandbox], capture_output=True)
@@ -123,8 +138,8 @@ def install_package(etc):
 
 
 @contextlib.contextmanager
-def getting_started(count):
-    """A reader at hosts node1, node2, ... who has followed the getting-started page."""
+def formed_by_hand(count):
+    """A reader at hosts node1, node2, ... who has formed the cluster of deploying.md."""
     path = f"{os.environ['TENURE_BUILD']}:{ROOT}/tests/cluster/support/service:{os.defpath}"
     with Network(count) as network, temporary_folder() as folder, contextlib.ExitStack() as stack:
         shells = {}
@@ -141,7 +156,7 @@ def getting_started(count):
             started = shell.run("systemctl start tenured")
             check(started == (0, []), f"the service does not start: {started}")
         reader = Reader(shells)
-        reader.follow("docs/getting-started.md")
+        reader.follow("docs/deploying.md")
         yield reader
 
 
@@ -171,8 +186,8 @@ def leases(reader, host):
 
 @pytest.mark.timeout(180)
 def case_manual_replacing():
-    """A dead node is replaced, and the lease of the getting-started page stays."""
-    with getting_started(4) as reader:
+    """A dead node is replaced, and the lease of deploying.md stays."""
+    with formed_by_hand(4) as reader:
         held = leases(reader, "node1")
         lose(reader, "node3")
         count = reader.follow("docs/replacing-a-node.md")
@@ -193,7 +208,7 @@ def case_manual_backup():
         held.extend(leases(reader, "node2"))
         lose(reader, "node1", "node3")
 
-    with getting_started(3) as reader:
+    with formed_by_hand(3) as reader:
         count = reader.follow("docs/backup.md", {"Recover from a lost quorum": lose_quorum})
         check_voters(reader, everybody)
         check(held and leases(reader, "node3") == held, f"{held} is not kept")
@@ -209,7 +224,7 @@ def case_manual_keep_one_side():
     def is_stopped(host):
         return reader.shells[f"{host}#"].run("test -e /var/lib/tenure/superseded")[0] == 0
 
-    with getting_started(3) as reader:
+    with formed_by_hand(3) as reader:
         held = leases(reader, "node1")
         reader.shells["node3#"].run("systemctl stop tenured; tenure cluster recover --yes-i-know "
                                     "--wait-for-holders 0s --force; systemctl start tenured")
@@ -246,12 +261,12 @@ def prepare_to_shut_out(reader):
 
 @pytest.mark.timeout(180)
 def case_manual_shut_out():
-    """The lease of the getting-started page stays, and only the new token file is of use."""
+    """The lease of deploying.md stays, and only the new token file is of use."""
     def read_with(file):
         return reader.shells["node1#"].run(
             f"tenure owner report --socket 'tenure://10.77.0.4?token_file={file}'")
 
-    with getting_started(4) as reader:
+    with formed_by_hand(4) as reader:
         prepare_to_shut_out(reader)
         wait_until(lambda: read_with("old.token")[0] == 0, "the old file works at first")
         held = leases(reader, "node1")
