@@ -8,10 +8,10 @@ import nox
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 CLAIMED = re.findall(r"Python :: (3\.\d+)", (ROOT / "client/python/pyproject.toml").read_text())
-NEXT = f"3.{int(CLAIMED[-1].split('.')[1]) + 1}"
-WITHOUT_GIL = "3.14t"
-EXTREMES = [CLAIMED[0], CLAIMED[-1], WITHOUT_GIL]
-FOR_FRAMEWORKS = "3.14"  # the newest for which all of them have wheels
+NEWEST = CLAIMED[-1]
+NEXT = f"3.{int(NEWEST.split('.')[1]) + 1}"
+WITHOUT_GIL = "3.14t"  # the newest such build that conda-forge has
+EXTREMES = [CLAIMED[0], NEWEST, WITHOUT_GIL]
 
 PYTEST = ("pytest", "pytest-timeout", "pytest-xdist", "msgpack")
 CLIENT = ("blockbuster", "nest-asyncio", "uvloop")
@@ -62,7 +62,7 @@ def client_between(session):
     session.run("python", "tests/summary", "--strict", "all", report_of(session))
 
 
-@nox.session(python=FOR_FRAMEWORKS, tags=["all"])
+@nox.session(python=NEWEST, tags=["all"])
 def frameworks(session, is_pinned=True):
     """The manual's recipes, and the client under gevent, eventlet and Nuitka."""
     pytest(session, FRAMEWORKS, "tests/cluster/operations/test_recipes.py",
@@ -71,7 +71,7 @@ def frameworks(session, is_pinned=True):
            "tests/python/test_hosted.py", "tests/python/with_nuitka.py", is_pinned=is_pinned)
 
 
-@nox.session(python=FOR_FRAMEWORKS, tags=["ci", "all"])
+@nox.session(python=NEWEST, tags=["ci", "all"])
 def tools(session, is_pinned=True):
     """The package under setuptools, pip and uv, and the manual's examples under type checkers."""
     pytest(session, TOOLS, "tests/python/with_tools.py", is_pinned=is_pinned)
@@ -83,7 +83,7 @@ def next_python(session):
     pytest(session, (), "client/python/tests", is_pinned=False)
 
 
-@nox.session(python=FOR_FRAMEWORKS, tags=["next"])
+@nox.session(python=NEWEST, tags=["next"])
 @nox.parametrize("of", [frameworks, tools], ids=["frameworks", "tools"])
 def unpinned(session, of):
     """A session with the newest release of each library."""

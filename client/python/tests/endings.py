@@ -251,7 +251,7 @@ async def cancelled_again_by_the_end_of_run():
 
 
 async def times_out():
-    with contextlib.suppress(asyncio.TimeoutError):
+    with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(await start_holder(), 0.001)
 
 

@@ -175,13 +175,8 @@ async def warm(pool, *pair):
 
 
 def run_on(new_loop, work):
-    """Python 3.10 has no `asyncio.Runner`, and its `asyncio.run` cannot choose the loop."""
-    with contextlib.closing(new_loop()) as loop:
-        try:
-            return loop.run_until_complete(work)
-        finally:
-            loop.run_until_complete(loop.shutdown_asyncgens())
-            loop.run_until_complete(loop.shutdown_default_executor())
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        return runner.run(work)
 
 
 def on_faces(*faces):

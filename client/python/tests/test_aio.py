@@ -140,7 +140,7 @@ async def test_a_cancellation_at_each_step_leaves_no_lease(client, keeper, how, 
 @on_loop
 async def test_a_cancelled_waiter_does_not_get_the_key(client, keeper, how):
     await client.claim("box", ttl_ms=LONG_MS, owner="you")
-    with pytest.raises(asyncio.TimeoutError):
+    with pytest.raises(TimeoutError):
         await asyncio.wait_for(acquire(how, client, keeper, "box"), 0.1)
     await client.release("box", owner="you")
     assert (await client.claim("box", ttl_ms=LONG_MS, owner="next", wait_ms=4000)).ok

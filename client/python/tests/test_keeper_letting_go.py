@@ -57,7 +57,7 @@ async def test_a_release_that_ends_behind_a_failing_take_loses_only_its_lease(wo
     async with holding_box(world) as (keeper, losses):
         await keeper.take("other", ttl_ms=TTL_MS)
         take = await begin_take(world, keeper, Fault.IGNORE)
-        with pytest.raises(asyncio.TimeoutError if is_cancelled else UnavailableError):
+        with pytest.raises(TimeoutError if is_cancelled else UnavailableError):
             release = keeper.release("box", deadline_ms=100)
             await asyncio.wait_for(release, 0.05 if is_cancelled else None)
         assert not keeper.holds("box")
@@ -72,7 +72,7 @@ async def test_a_cancelled_release_lets_go_long_before_its_deadline(world):
         world.node.fail_next("take", Fault.IGNORE)
         take = asyncio.create_task(keeper.take("box", ttl_ms=TTL_MS, deadline_ms=60_000))
         await world.at(world.ms + 10)
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(keeper.release("box", deadline_ms=60_000), 0.05)
         assert not keeper.holds("box") and await is_free_in_two_ttls(world)
         await cancel(take)

@@ -1,4 +1,4 @@
-ARG BASE=python:3.13-slim
+ARG BASE=python:3.15-slim
 ARG DOCKER_CLI=docker:28-cli
 FROM ${DOCKER_CLI} AS cli
 

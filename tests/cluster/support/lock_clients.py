@@ -58,10 +58,9 @@ def go_program(age):
 
 @functools.cache
 def python_with_libraries():
-    if not importlib.util.find_spec("ensurepip"):
-        raise Skip("Python has no venv; `scripts/setup --ci` installs it")
+    needs("python3.15")
     pip = ["venv/bin/python", "-m", "pip", "install", "--no-deps", "-r", "requirements.txt"]
-    return install("python", ([], [sys.executable, "-m", "venv", "--clear", "venv"]),
+    return install("python", ([], ["python3.15", "-m", "venv", "--clear", "venv"]),
                    ([FOLDER / "requirements.txt"], pip)) / "venv/bin/python"
 
 

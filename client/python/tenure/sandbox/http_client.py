@@ -99,7 +99,7 @@ async def probed(instance: Instance, path: str) -> Instance:
     """The instance after a GET of ``path``: it stays READY only with a status below 400."""
     try:
         status = await _status(f"{instance.url}{path}")
-    except (OSError, asyncio.TimeoutError):
+    except OSError:
         return replace(instance, health=Health.STARTING)
     health = instance.health if status < 400 else Health.STARTING
     return replace(instance, health=health, is_answering=True)
@@ -111,7 +111,7 @@ async def explain_probe(instance: Instance, path: str | None) -> str:
         return ""
     try:
         return f", and GET {path} returns status {await _status(instance.url + path)}"
-    except (OSError, asyncio.TimeoutError) as error:
+    except OSError as error:
         return f", and GET {path} gets no answer ({str(error) or 'timed out'})"
 
 
