@@ -317,6 +317,7 @@ def release_architecture(arch: str) -> pathlib.Path:
 
 def release_all() -> pathlib.Path:
     """Returns the directory of the release. It has SHA256SUMS only if it is complete."""
+    subprocess.run([ROOT / "scripts/setup", "--node"], check=True)  # it may refuse, so it is first
     out = ROOT / "build/dist"
     shutil.rmtree(out, ignore_errors=True)
     for arch in MACHINES:
@@ -326,7 +327,6 @@ def release_all() -> pathlib.Path:
     shutil.copytree(ROOT / "build/packages", out, dirs_exist_ok=True,
                     ignore=shutil.ignore_patterns("debug"))
     (out / f"tenure-{VERSION}.tgz").write_bytes(make_chart())
-    subprocess.run([ROOT / "scripts/setup", "--node"], check=True)
     pack_node_client(out)
     (out / "SHA256SUMS").write_text("".join(
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"

@@ -30,11 +30,12 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the compatibility tests build the previous release
-      # Debian 12's Go is too old for the client, and its Node.js for some Redis libraries.
+      # Debian 12's Go and Node.js are too old for the clients.
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", cache: false}
+      - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
-        with: {node-version: 22}
+        with: {node-version: 26}
       - uses: mamba-org/setup-micromamba@v2 # for the other Pythons
         with: {init-shell: none}
       - run: .ci/run
@@ -60,8 +61,9 @@ jobs:
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", cache: false}
+      - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
-        with: {node-version: 22}
+        with: {node-version: 26}
       - uses: mamba-org/setup-micromamba@v2 # for OpenSSL 4 and the other Pythons
         with: {init-shell: none}
       - name: Run all tests
@@ -85,6 +87,9 @@ jobs:
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
+      - run: apt-get install -y libatomic1 # for Node.js
+      - uses: actions/setup-node@v4
+        with: {node-version: 26}
       - run: scripts/setup --all && tests/python/matrix --tags next
 
   # The tests' bounds on times. A shared runner may miss one, so a failure holds up no release.
@@ -106,8 +111,9 @@ jobs:
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", cache: false}
+      - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
-        with: {node-version: 22}
+        with: {node-version: 26}
       - name: Run the tests that have bounds
         run: |
           dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
@@ -170,8 +176,9 @@ jobs:
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26", cache: false}
+      - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
-        with: {node-version: 22}
+        with: {node-version: 26}
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
       - name: Run the step

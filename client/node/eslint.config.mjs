@@ -6,9 +6,8 @@ export default [
   { ignores: ["dist/", "index.js", "lock.mjs"] }, // build.mjs generates these
   js.configs.recommended,
   { files: ["**/*.mjs"], languageOptions: { globals: globals.nodeBuiltin } },
-  { files: ["**/*.js"], languageOptions: { globals: globals.browser } },
+  { files: ["**/*.js"], languageOptions: { globals: globals.browser, ecmaVersion: 2022 } },
   {
-    languageOptions: { ecmaVersion: 2022 },
     rules: {
       "eqeqeq": "error",
       "max-len": ["error", 100],

@@ -35,10 +35,10 @@ async function handOver() {
 
 // Runs `work` while it holds so many keys. A lost one throws.
 async function holding(tenure, count, work, options) {
-  let entered = 0, begin;
-  const done = new Promise((resolve) => (begin = resolve)).then(work);
+  let entered = 0;
+  const allEntered = Promise.withResolvers(), done = allEntered.promise.then(work);
   await times(count, (i) => tenure.hold(`held/${i}`, () => {
-    if (++entered === count) begin();
+    if (++entered === count) allEntered.resolve();
     return done;
   }, options));
 }

@@ -23,8 +23,6 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 CLIENT = os.environ.get("TENURE_NODE_CLIENT", f"{ROOT}/client/node/tenure.mjs")
 TOOLS = ROOT / "client/node/node_modules"
 TEST_TOOLS = pathlib.Path(release.NODE_MODULES)  # those of the package.json beside this file
-NODES = {age: TEST_TOOLS / f"node-{age}-{os.uname().machine}/bin/node"
-         for age in ("oldest", "newest")}
 
 
 class Scenario(Example):
@@ -189,8 +187,7 @@ def build_server(cluster, urls, port):
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("age", NODES)
-def case_nodejs_packed(age):
+def case_nodejs_packed():
     """The manual's server answers 429, and keeps 500 locks while each node dies and then hangs."""
     port = free_port()
 
@@ -204,7 +201,7 @@ def case_nodejs_packed(age):
         return connection
 
     with cluster_with_http_ports() as (cluster, urls):
-        command = ["env", "-C", build_server(cluster, urls, port), NODES[age], "server.cjs"]
+        command = ["env", "-C", build_server(cluster, urls, port), "node", "server.cjs"]
         with Example(cluster, command, {"PATH": os.environ["PATH"]}) as server:
             wait_until(is_listening, "the server listens")
             exports = [ask(number // 2) for number in range(500)]

@@ -1,5 +1,4 @@
-"""Each way to load the packed Node.js client, in a project outside the checkout, on the oldest and
-the newest Node.js."""
+"""Each way to load the packed Node.js client, in a project outside the checkout."""
 import json
 import os
 import shutil
@@ -10,7 +9,7 @@ import pytest
 import release
 from harness import Cluster, check
 from http_api import HTTP, port_of
-from test_nodejs import NODES, ROOT, TEST_TOOLS, TOOLS
+from test_nodejs import ROOT, TEST_TOOLS, TOOLS
 
 pytestmark = pytest.mark.timeout(300)  # the first case also packs
 
@@ -60,19 +59,17 @@ def archive(tmp_path_factory):
     return release.pack_node_client(release.ROOT, tmp_path_factory.mktemp("packed"))
 
 
-@pytest.fixture(params=NODES)
-def run(request, archive, tmp_path):
+@pytest.fixture
+def run(archive, tmp_path):
     """Runs a command in tmp_path, which has the package and a node. Returns all that it printed."""
     def output_of(*command):
         done = subprocess.run(command, cwd=tmp_path, text=True, capture_output=True, env={
-            "PATH": f"{node.parent}:{os.environ['PATH']}",
+            "PATH": os.environ["PATH"],
             "TENURE_TOKEN_FILE": cluster.token_file(),
             "TENURE_HTTP": f"http://127.0.0.1:{port_of(cluster.nodes[0])}"}, timeout=120)
         check(done.returncode == 0, f"{command}:\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
-    node = NODES[request.param]
-    check(node.exists(), f"there is no {node}")
     install(archive, tmp_path)
     with Cluster(1, options=HTTP) as cluster:
         yield output_of

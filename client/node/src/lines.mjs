@@ -21,8 +21,7 @@ export class Lines {
 
   /** @param {Member} member must `leave` once */
   join(member) {
-    const line = this.#lines.get(member.line) ?? [];
-    this.#lines.set(member.line, line);
+    const line = this.#lines.getOrInsert(member.line, []);
     if (line.push(member) <= FRONT + member.holders) arrange(line);
   }
 

@@ -1,11 +1,11 @@
-// Passes an abort on. AbortSignal.any would keep finished work in memory on Node 18 and 20.
+// Passes an abort on. Unlike with AbortSignal.any, the link can be undone.
 
 /** @type {WeakMap<AbortSignal, { followers: Set<AbortController>, listener: () => void }>} */
 const relays = new WeakMap();
 
 /**
  * Aborts the controller with the signal, until the returned function is called.
- * All followers share one listener, because Node warns of more than ten.
+ * All followers share one listener, because adding one takes longer the more a signal has.
  * @param {AbortSignal | undefined} signal @param {AbortController} controller
  * @returns {() => void}
  */

@@ -32,8 +32,8 @@ export function after(ms, callback) {
  * @param {number} ms @param {Promise<unknown>} task
  */
 export async function waitAtMost(ms, task) {
-  let timer;
-  await Promise.race([task, new Promise((resolve) => (timer = after(ms, () => resolve(null))))]);
+  const timeout = Promise.withResolvers(), timer = after(ms, () => timeout.resolve(null));
+  await Promise.race([task, timeout.promise]);
   clearTimeout(timer);
 }
 

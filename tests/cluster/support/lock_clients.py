@@ -32,6 +32,7 @@ LIBRARIES = {
              "@sesamecare-oss/redlock", "redis-semaphore"),
     "java": ("Jedis", "Lettuce", "Spring Integration", "ShedLock", "ShedLock safeUpdate"),
     "go": ("newer redsync", "newer redislock", "rueidislock")}
+PYTHON = "3.15"
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]  # for a quick start
 
 
@@ -56,11 +57,21 @@ def go_program(age):
     return program
 
 
+def newest_python():
+    """Debian's Python is too old for some of the libraries."""
+    if shutil.which(f"python{PYTHON}"):
+        return f"python{PYTHON}"
+    if not shutil.which("micromamba"):
+        raise Skip(f"there is no python{PYTHON}, and no micromamba to install it")
+    create = ["micromamba", "create", "--yes", "--prefix", "./prefix", "--override-channels",
+              "--channel", "conda-forge", f"python={PYTHON}"]
+    return str(install("interpreter", ([], create)) / "prefix/bin/python")
+
+
 @functools.cache
 def python_with_libraries():
-    needs("python3.15")
     pip = ["venv/bin/python", "-m", "pip", "install", "--no-deps", "-r", "requirements.txt"]
-    return install("python", ([], ["python3.15", "-m", "venv", "--clear", "venv"]),
+    return install("python", ([], [newest_python(), "-m", "venv", "--clear", "venv"]),
                    ([FOLDER / "requirements.txt"], pip)) / "venv/bin/python"
 
 
@@ -68,8 +79,6 @@ def python_with_libraries():
 def node_folder():
     """Node.js looks for modules beside the program, so the driver is copied there."""
     needs("node", "npm")
-    if int(subprocess.check_output(["node", "-p", "parseInt(process.versions.node)"])) < 20:
-        raise Skip("ioredis and node-redis need Node.js 20 or later")
     return install("node", ([FOLDER / "package.json", FOLDER / "package-lock.json"],
                             ["npm", "ci", "--ignore-scripts", "--no-audit"]),
                    ([FOLDER / "locks.mjs"], ["node", "--check", "locks.mjs"]))
