@@ -37,8 +37,8 @@ const leaseFacts = (lease) => ({
 const keyList = (keys) => keys.length > 0 &&
   html("span", {}, ...keys.flatMap((key, index) => [index > 0 && ", ", code(key)]));
 
-// The state of a key without a lease. A semaphore's waiter has a key of its own, which is not leased
-// before the semaphore has room.
+// The state of a key without a lease. A semaphore's waiter has a key of its own, which is not
+// leased before the semaphore has room.
 function stateOf({ used, holding, shares }) {
   if (!used) {
     return "locked by an exclusive permit";

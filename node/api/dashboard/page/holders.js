@@ -31,9 +31,10 @@ async function findSemaphores(q, namespace) {
 // Returns the holders as leases without a TTL, the cost of that in requests, and whether there are
 // more holders.
 export async function findHolders({ q, state, owner, namespace }) {
-  let { semaphores, requests, hasMore } = await findSemaphores(q, namespace);
+  const found = await findSemaphores(q, namespace);
+  let { requests, hasMore } = found;
   const holders = [];
-  for (const { ns, key } of semaphores.slice(0, SEMAPHORES_MAX)) {
+  for (const { ns, key } of found.semaphores.slice(0, SEMAPHORES_MAX)) {
     const { shares, holding } = await ask(route("api/shares", { ns, key }));
     const held = shares.filter((share) => !share.waits);
     holders.push(...held.map((share) => ({ ...share, ns, permit: key, held_ms: share.for_ms })));
