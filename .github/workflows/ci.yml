@@ -32,7 +32,7 @@ jobs:
         with: {fetch-depth: 0} # the compatibility tests build the previous release
       # Debian 12's Go and Node.js are too old for the clients.
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26", cache: false}
+        with: {go-version: "1.27", cache: false}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
         with: {node-version: 26}
@@ -60,7 +60,11 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26", cache: false}
+        with: {go-version: "1.27", cache: false}
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: "25"}
+      - uses: stCarolas/setup-maven@v5
+        with: {maven-version: 3.10.3}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
         with: {node-version: 26}
@@ -110,7 +114,11 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26", cache: false}
+        with: {go-version: "1.27", cache: false}
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: "25"}
+      - uses: stCarolas/setup-maven@v5
+        with: {maven-version: 3.10.3}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
         with: {node-version: 26}
@@ -175,7 +183,11 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26", cache: false}
+        with: {go-version: "1.27", cache: false}
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: "25"}
+      - uses: stCarolas/setup-maven@v5
+        with: {maven-version: 3.10.3}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v4
         with: {node-version: 26}

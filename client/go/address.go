@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"cmp"
 	"crypto/x509"
 	"net/netip"
 	"net/url"
@@ -42,7 +43,7 @@ func parseAddress(text string) (a address, err error) {
 	}
 	hosts, query, _ := strings.Cut(rest, "?")
 	files := map[string]*string{"token_file": &a.tokenFile, "ca_file": &a.caFile}
-	for _, pair := range strings.Split(query, "&") {
+	for pair := range strings.SplitSeq(query, "&") {
 		name, value, _ := strings.Cut(pair, "=")
 		if file := files[name]; file == nil || *file != "" {
 			return a, badURL("takes token_file and perhaps ca_file, each once")
@@ -72,15 +73,12 @@ func parsePath(text string) (string, error) {
 }
 
 func parseHosts(text string) (hosts []hostPort, _ error) {
-	for _, host := range strings.Split(text, ",") {
+	for host := range strings.SplitSeq(text, ",") {
 		parts := hostPattern.FindStringSubmatch(host)
 		if parts == nil || len(hosts) == 16 {
 			return nil, badURL("needs 1 to 16 hosts, each NAME or [IPV6] and perhaps :PORT")
 		}
-		name, ipv6, port := parts[1], parts[2], parts[3]
-		if port == "" {
-			port = "7422"
-		}
+		name, ipv6, port := parts[1], parts[2], cmp.Or(parts[3], "7422")
 		ip, _ := netip.ParseAddr(ipv6)
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil || ipv6 != "" && !ip.Is6() {
 			return nil, badURL("has a port above 65535, or a malformed IPv6 address")

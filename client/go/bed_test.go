@@ -97,7 +97,7 @@ var portClaims sync.Map // keeps the sockets from the garbage collector
 // process could get one of those while the node is down. An abstract socket claims the port against
 // other tests, as in free_port of tests/cluster/support/harness.py.
 func lastingAddress() string {
-	for tries := 0; tries < 1000; tries++ {
+	for range 1000 {
 		port := strconv.Itoa(10000 + rand.Intn(32768-10000))
 		claim, err := net.Listen("unix", "@tenure-test-port-"+port)
 		if err != nil {

@@ -6,6 +6,7 @@ package tenure
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 )
@@ -158,7 +159,7 @@ func (c *Client) route(ctx, life context.Context, k *call, left time.Duration) (
 		}
 		if k.owner != "" && c.isRemote() {
 			if c.channel == nil {
-				c.channel = &channel{random() | 1, c.clockMs.Load()}
+				c.channel = &channel{rand.Uint64() | 1, c.clockMs.Load()}
 			}
 			k.channel = c.channel
 		}
@@ -190,7 +191,7 @@ func (c *Client) liveConnsLocked() []*conn {
 
 // hasLeader reports whether the node of the first connection answers soon, and has a leader.
 func (c *Client) hasLeader(ctx context.Context) bool {
-	k := call{request: request{method: "hello"}, limit: silenceMax}
+	k := call{method: "hello", limit: silenceMax}
 	return c.run(ctx, &k) == nil && k.last.hasLeader
 }
 
@@ -232,7 +233,7 @@ func (c *Client) retireChannel(old *channel) {
 	}
 	c.channel = nil
 	c.settleLocked(func() {
-		k := call{request: request{method: "close_channel", channel: old}}
+		k := call{method: "close_channel", channel: old}
 		for c.run(c.running, &k) != nil {
 			if !sleep(c.running, jitter(retryMax)) {
 				return

@@ -63,8 +63,7 @@ func ExampleClient_TryLock_quota() {
 	}}
 	for _, job := range []string{"job-1", "job-2", "job-3"} {
 		lock, err := client.TryLock(context.Background(), job, quota)
-		var refusal *tenure.Refusal
-		if errors.As(err, &refusal) {
+		if refusal, ok := errors.AsType[*tenure.Refusal](err); ok {
 			fmt.Println(job, "finds", refusal.Key, refusal.Outcome)
 			continue
 		} else if err != nil {

@@ -33,7 +33,7 @@ func TestCancellationLeavesNothing(t *testing.T) {
 		held := lock(t, c, key, long)
 		ctx, cancel := context.WithCancel(background)
 		var waits []<-chan result
-		for i := 0; i < 20; i++ {
+		for range 20 {
 			waits = append(waits, startLock(ctx, c, key, long))
 		}
 		awaitLine(t, c, 20)
@@ -49,7 +49,7 @@ func TestCancellationLeavesNothing(t *testing.T) {
 
 		// These contexts end before, while and after the request is under way.
 		verbs := []func(context.Context, string, tenure.Options) (*tenure.Grant, error){c.Claim, c.Take}
-		for i := 0; i < 200; i++ {
+		for i := range 200 {
 			ctx, cancel := context.WithTimeout(background, time.Duration(i*i)*100*time.Nanosecond)
 			if g, err := verbs[i%2](ctx, fmt.Sprint(key, i), long); err == nil {
 				must(t, g.Release(background))
@@ -121,11 +121,9 @@ func TestCrowdWaitsInOrder(t *testing.T) {
 	var entered []int // Only the lock orders the goroutines, which the race detector cannot see.
 	var mu sync.Mutex
 	var done sync.WaitGroup
-	for group := 0; group < groups; group++ {
-		for i := 0; i < size; i++ {
-			done.Add(1)
-			go func(group int) {
-				defer done.Done()
+	for group := range groups {
+		for range size {
+			done.Go(func() {
 				if err := c.Do(ctx, key, none, func(context.Context, uint64) error {
 					mu.Lock()
 					defer mu.Unlock()
@@ -134,7 +132,7 @@ func TestCrowdWaitsInOrder(t *testing.T) {
 				}); err != nil {
 					t.Errorf("a waiter of group %d: %v", group, err)
 				}
-			}(group)
+			})
 		}
 		awaitLine(t, c, (group+1)*size)
 	}
@@ -315,14 +313,12 @@ func TestFailureToConnectNamesItsCause(t *testing.T) {
 		if bad.kind != tenure.ErrUnavailable {
 			ctx = within(t, hangLimit)
 		}
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			_, err := c.Lock(ctx, "key", none)
 			if !errors.Is(err, bad.kind) || !strings.Contains(err.Error(), bad.cause) {
 				t.Errorf("got %v, want %v with %q", err, bad.kind, bad.cause)
 			}
-		}()
+		})
 	}
 	group.Wait()
 }

@@ -98,7 +98,7 @@ func (w *waiter) awaitTurn(ctx context.Context, c *Client, k *call) error {
 		return nil
 	}
 	for !c.hasConnected.Load() { // A wrong address must fail as soon here as at the front.
-		err := c.run(ctx, &call{request: request{method: "hello"}, limit: callTimeout})
+		err := c.run(ctx, &call{method: "hello", limit: callTimeout})
 		if err != nil && !c.outwaits(ctx, err) {
 			return err
 		}

@@ -24,7 +24,7 @@ func awaitLine(t *testing.T, c *tenure.Client, count int) {
 // startCrowd starts count waiters, each of which unlocks at once and then sends its result.
 func startCrowd(ctx context.Context, c *tenure.Client, key string, o tenure.Options, count int) <-chan result {
 	results := make(chan result, count)
-	for i := 0; i < count; i++ {
+	for range count {
 		go func() {
 			l, err := c.Lock(ctx, key, o)
 			if err == nil {
@@ -58,7 +58,7 @@ func TestLongLineWritesLittle(t *testing.T) {
 		t.Errorf("%d waiters that stand still have %d tickets, after %d writes", count, tickets, writes)
 	}
 	must(t, held.Unlock())
-	for i := 0; i < count; i++ {
+	for range count {
 		must(t, receive(t, results).err)
 	}
 	if writes := n.writes(t) - before; writes < 2*count || writes > 5*count {
@@ -81,7 +81,7 @@ func TestLoneWaiterPassesTheBackOfAnotherClientsLine(t *testing.T) {
 	lone, ahead := receive(t, wait), 0
 	must(t, lone.err)
 	must(t, lone.lock.Unlock())
-	for i := 0; i < count; i++ {
+	for range count {
 		r := receive(t, results)
 		if must(t, r.err); r.lock.Token() < lone.lock.Token() {
 			ahead++
@@ -99,7 +99,7 @@ func TestReadersAndWritersKeepTheirOrderInLine(t *testing.T) {
 	startCrowd(ctx, c, key, none, front+1)
 	awaitLine(t, c, front+1)
 	var waits []<-chan result
-	for i := 0; i < 30; i++ {
+	for i := range 30 {
 		waits = append(waits, startCrowd(background, c, key, tenure.Options{Shared: i%3 != 0}, 1))
 		awaitLine(t, c, front+1+len(waits))
 	}
@@ -134,7 +134,7 @@ func TestBackOfALineHearsOfErrors(t *testing.T) {
 		wantError(t, err, tenure.ErrInvalid)
 	}
 	must(t, c.Close())
-	for i := 0; i < 2*front; i++ {
+	for range 2 * front {
 		wantError(t, receive(t, results).err, tenure.ErrClosed)
 	}
 	awaitLine(t, c, 0)
@@ -158,7 +158,7 @@ func TestMoreWaitersThanTicketsWait(t *testing.T) {
 	awaitLine(t, c, 2*front)
 	n.awaitWaiting(t, "key", 4)
 	must(t, held.Unlock())
-	for i := 0; i < 2*front; i++ {
+	for range 2 * front {
 		must(t, receive(t, results).err)
 	}
 }
@@ -170,7 +170,7 @@ func TestCrowdOnManyKeysGetsMoreConnections(t *testing.T) {
 	c := r.client(t)
 	held := lock(t, c, quota, none)
 	var waits []<-chan result
-	for i := 0; i < count; i++ {
+	for i := range count {
 		o := tenure.Options{Permits: []tenure.Permit{{Key: quota}}}
 		waits = append(waits, startCrowd(background, c, fmt.Sprint(quota, i), o, 1))
 	}

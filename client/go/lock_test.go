@@ -61,10 +61,8 @@ func TestGoroutinesStayWithinTheLimit(t *testing.T) {
 	for places, o := range map[int]tenure.Options{1: none, 3: {Limit: 7, Weight: 2}} {
 		inside := make(chan struct{}, places)
 		var group sync.WaitGroup
-		for i := 0; i < 40; i++ {
-			group.Add(1)
-			go func(o tenure.Options) {
-				defer group.Done()
+		for range 40 {
+			group.Go(func() {
 				err := c.Do(background, key, o, func(context.Context, uint64) error {
 					select {
 					case inside <- struct{}{}:
@@ -78,7 +76,7 @@ func TestGoroutinesStayWithinTheLimit(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-			}(o)
+			})
 		}
 		group.Wait()
 	}
@@ -113,7 +111,7 @@ func TestOneUsersBacklogBlocksNoOther(t *testing.T) {
 		alice, o := ask(key + "/alice")
 		held := lock(t, c, alice, o)
 		ctx, cancel := context.WithCancel(background)
-		for i := 0; i < 4; i++ {
+		for range 4 {
 			startLock(ctx, c, alice, o)
 		}
 		shared.awaitWaiting(t, key+"/alice", 4)
@@ -241,7 +239,7 @@ func TestObserveReturnsTheContextsErrorAndCause(t *testing.T) {
 	cause := errors.New("the caller's cause")
 	ctx, cancel := context.WithCancelCause(background)
 	defer cancel(nil)
-	for i := 0; i < 2; i++ { // The second call finds the context canceled.
+	for range 2 { // The second call finds the context canceled.
 		err := c.Observe(ctx, key, func(*tenure.Lease) { cancel(cause) })
 		wantError(t, err, context.Canceled)
 		wantError(t, err, cause)

@@ -18,7 +18,6 @@ func TestMaxHoldFreesTheKeyOfAHungHolder(t *testing.T) {
 		"above the TTL": {TTL: 2 * time.Second, MaxHold: 2500 * time.Millisecond},
 		"semaphore":     {TTL: time.Hour, MaxHold: 300 * time.Millisecond, Limit: 1},
 	} {
-		o := o
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c, began := tenuretest.NewClient(t, shared.socket()), time.Now()

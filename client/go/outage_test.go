@@ -223,7 +223,6 @@ func (c trio) lacksLeader(number int) bool {
 
 func TestOutageDuringARemoteTake(t *testing.T) {
 	for name, isLeaderless := range map[string]bool{"without a leader": true, "on its way to the leader": false} {
-		isLeaderless := isLeaderless
 		t.Run(name, func(t *testing.T) {
 			cluster := newTrio(t)
 			c := cluster.client(t, 3)

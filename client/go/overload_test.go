@@ -37,7 +37,7 @@ func TestOutageCostsObserversFewConnections(t *testing.T) {
 	c := tenuretest.NewClient(t, "tenure://"+r.address+"?token_file="+cluster.token(t))
 	ctx := within(t, 4*hangLimit) // Without a deadline, Observe gives up on a slow first login.
 	isHeld := make(chan bool, 4*observers)
-	for i := 0; i < observers; i++ {
+	for range observers {
 		go c.Observe(ctx, "key", func(leader *tenure.Lease) { isHeld <- leader != nil })
 		receive(t, isHeld)
 	}
@@ -53,7 +53,7 @@ func TestOutageCostsObserversFewConnections(t *testing.T) {
 		t.Fatalf("want at most %d", connectionsMax)
 	}
 	lock(t, c, "key", hour)
-	for i := 0; i < observers; i++ {
+	for range observers {
 		if !receive(t, isHeld) {
 			t.Fatal("an observer has not seen the holder")
 		}

@@ -29,7 +29,7 @@ func TestLocksInARowHaveOneOwner(t *testing.T) {
 			owners[tenure.OwnerOf(tenure.GrantOf(l))] = true
 			must(t, l.Unlock())
 		}
-		for i := 0; i < 5; i++ {
+		for i := range 5 {
 			unlock(c.Lock(background, key, none))
 			unlock(c.TryLock(background, fmt.Sprint(key, i), none))
 			unlock(c.Lock(background, key, tenure.Options{Limit: 2}))
@@ -48,11 +48,10 @@ func TestGoroutinesNeedAnOwnerEach(t *testing.T) {
 	const goroutines = 8
 	var isInUse sync.Map // by owner
 	var group sync.WaitGroup
-	for i := 0; i < goroutines; i++ {
-		group.Add(1)
-		go func(key string) {
-			defer group.Done()
-			for turn := 0; turn < 20; turn++ {
+	for i := range goroutines {
+		group.Go(func() {
+			key := fmt.Sprint(key, i%3)
+			for range 20 {
 				l, err := c.Lock(background, key, tenure.Options{TTL: time.Hour})
 				if err != nil {
 					t.Error(err)
@@ -68,7 +67,7 @@ func TestGoroutinesNeedAnOwnerEach(t *testing.T) {
 					t.Error(err)
 				}
 			}
-		}(fmt.Sprint(key, i%3))
+		})
 	}
 	group.Wait()
 	count := 0
@@ -111,7 +110,7 @@ func TestGraceOfASemaphoreIgnoresTheOwnersLastLease(t *testing.T) {
 	c, key := begin(t)
 	o := tenure.Options{Limit: 2, Grace: 300 * time.Millisecond}
 	time.Sleep(2 * o.Grace) // A grace also counts from the node's bootstrap.
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		g, err := c.Claim(background, key, o)
 		must(t, err)
 		must(t, g.Release(background))
@@ -163,14 +162,13 @@ func TestOwnerInDoubtIsNotUsedAgain(t *testing.T) {
 			wantError(t, g.Release(background), tenure.ErrLost)
 		},
 	} {
-		spoil := spoil
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRelay(t, 0)
 			c := r.client(t)
 			g := claim(t, c, t.Name())
 			spoil(t, r, c, g)
-			for i := 0; i < 2; i++ {
+			for i := range 2 {
 				if tenure.OwnerOf(claim(t, c, fmt.Sprint(t.Name(), i))) == tenure.OwnerOf(g) {
 					t.Error("the owner was used again")
 				}

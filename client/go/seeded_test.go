@@ -52,10 +52,9 @@ func TestSeededCallersOfOneClientShareNoLease(t *testing.T) {
 		var inside atomic.Int32
 		var tokens sync.Map
 		var callers sync.WaitGroup
-		for number := 0; number < 3; number++ {
-			callers.Add(1)
-			go func(rng *rand.Rand) {
-				defer callers.Done()
+		for number := range 3 {
+			callers.Go(func() {
+				rng := dice(number)
 				for turns := 0; turns < 15 && !t.Failed(); time.Sleep(drawTime(rng, 5*time.Millisecond)) {
 					l, err := drawLock(rng, c, key)
 					if errors.Is(err, tenure.ErrRefused) || errors.Is(err, context.DeadlineExceeded) {
@@ -74,7 +73,7 @@ func TestSeededCallersOfOneClientShareNoLease(t *testing.T) {
 						t.Error(err)
 					}
 				}
-			}(dice(number))
+			})
 		}
 		callers.Wait()
 	})
@@ -84,7 +83,7 @@ func TestSeededCallersOfOneClientShareNoLease(t *testing.T) {
 // TTL, less that delay, may be left then. A busy machine only leaves less.
 func TestSeededDeadlinesKeepTheirMargin(t *testing.T) {
 	t.Parallel()
-	for number := 0; number < 6; number++ {
+	for number := range 6 {
 		rng := dice(number)
 		t.Run(fmt.Sprint(number), func(t *testing.T) {
 			rival, key := begin(t)

@@ -26,7 +26,7 @@ func golden(t testing.TB, name, separator string) map[string]string {
 		t.Fatal(err)
 	}
 	lines := map[string]string{}
-	for _, line := range strings.Split(strings.TrimSpace(string(text)), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
 		if left, right, _ := strings.Cut(line, separator); !strings.HasPrefix(line, "#") {
 			lines[left] = right
 		}

@@ -70,7 +70,6 @@ func hitsNeeded(f flaw) int {
 
 func TestEachFlawIsRefused(t *testing.T) {
 	for f := none + 1; f < flawCount; f++ {
-		f := f
 		t.Run(strings.ReplaceAll(flawNames[f], " ", "_"), func(t *testing.T) {
 			refused, hurt := 0, 0
 			var missed []string
@@ -187,7 +186,7 @@ func TestOperationsOnAllKeysOfAnOwner(t *testing.T) {
 // which one makes no difference, and there are too many choices to try them all.
 func TestUnansweredCallsOfOneKindStandForEachOther(t *testing.T) {
 	lines := []string{fresh}
-	for i := 0; i < 24; i++ {
+	for i := range 24 {
 		lines = append(lines, fmt.Sprintf(`{"kind":"op","key":"k","owner":"c","op":"take",`+
 			`"ttl_ms":100,"call_ns":%d,"return_ns":900000000,"error":"UNKNOWN"}`, i+1))
 	}

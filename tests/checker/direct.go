@@ -14,7 +14,7 @@ type complaint struct {
 	text    string
 }
 
-func say(promise, format string, args ...interface{}) complaint {
+func say(promise, format string, args ...any) complaint {
 	return complaint{promise, fmt.Sprintf(format, args...)}
 }
 

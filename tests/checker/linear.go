@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -138,7 +139,7 @@ func tighten(inputs []*input) [][2]int64 {
 		}
 		return token*2 + 1, ok
 	}
-	for round := 0; round < 2; round++ {
+	for range 2 {
 		narrow(windows, clock)
 		narrow(windows, token)
 	}
@@ -240,8 +241,7 @@ func (k *keyHistory) hangUnknowns(order ordering, windows [][2]int64) {
 			voided[u] = i
 		}
 	}
-	for i := len(k.inputs) - 1; i >= 0; i-- {
-		in := k.inputs[i]
+	for i, in := range slices.Backward(k.inputs) {
 		limit := windows[i][1]
 		if order == byPosition {
 			if !in.Stale { // a stale read may come long after what it shows
@@ -276,8 +276,7 @@ func (k *keyHistory) markBlind(order ordering) {
 		}
 	}
 	later := always
-	for i := len(k.inputs) - 1; i >= 0; i-- {
-		in := k.inputs[i]
+	for _, in := range slices.Backward(k.inputs) {
 		in.looked = later
 		if in.Outcome == "GRANTED" || in.Outcome == "REESTABLISHED" {
 			later = always // what was before it is gone, once it has looked itself
@@ -495,16 +494,16 @@ func (k *keyHistory) first() *stateSet {
 
 func (k *keyHistory) model() porcupine.Model {
 	return porcupine.Model{
-		Init: func() interface{} { return k.first() },
-		Step: func(s, in, _ interface{}) (bool, interface{}) {
+		Init: func() any { return k.first() },
+		Step: func(s, in, _ any) (bool, any) {
 			after := k.step(s.(*stateSet), in.(*input))
 			return after.count > 0, after
 		},
-		Equal: func(a, b interface{}) bool { return a.(*stateSet).equals(b.(*stateSet)) },
-		DescribeOperation: func(in, _ interface{}) string {
+		Equal: func(a, b any) bool { return a.(*stateSet).equals(b.(*stateSet)) },
+		DescribeOperation: func(in, _ any) string {
 			return in.(*input).record.String()
 		},
-		DescribeState: func(s interface{}) string { return s.(*stateSet).String() },
+		DescribeState: func(s any) string { return s.(*stateSet).String() },
 	}
 }
 

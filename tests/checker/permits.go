@@ -149,7 +149,7 @@ func checkPermits(h *history) []complaint {
 	return c.found
 }
 
-func (c *permitCheck) complain(promise string, r *record, format string, args ...interface{}) {
+func (c *permitCheck) complain(promise string, r *record, format string, args ...any) {
 	c.found = append(c.found, say(promise, "line %d: %s on %s: %s", r.line, r, nameOf(r),
 		fmt.Sprintf(format, args...)))
 }

@@ -54,7 +54,7 @@ func TestRedisStories(t *testing.T) {
 		"set a 9 0 1 YES, token a 0 2 3 YES 7, token a 0 4 5 YES 8":                      false,
 	} {
 		text := ""
-		for _, step := range strings.Split(story, ", ") {
+		for step := range strings.SplitSeq(story, ", ") {
 			text += redisLine(step)
 		}
 		found := judgeText(t, text)

@@ -348,7 +348,7 @@ func (m *reference) play(operations, clients, keys, lost int) *history {
 	var events []event
 	h := &history{fresh: true, retention: 600000}
 	m.now = nsPerMs
-	for id := 0; id < operations; id++ {
+	for id := range operations {
 		who := 0
 		for i := range people {
 			if people[i].free < people[who].free {

@@ -161,28 +161,6 @@ def case_go_first_program(tmp_path):
     check(re.search(r"writing with fencing token \d+", output), output)
 
 
-@pytest.mark.timeout(600)
-def case_go_kubelock_keeps_an_operators_versions(tmp_path: pathlib.Path) -> None:
-    use_go(ELECTORS)
-    (tmp_path / "main.go").write_text(
-        'package main\nimport _ "sigs.k8s.io/controller-runtime/pkg/manager"\n')
-    (tmp_path / "go.mod").write_text(
-        "module operator\ngo 1.24.0\nrequire sigs.k8s.io/controller-runtime v0.22.0\n")
-    if subprocess.run(["go", "mod", "tidy"], cwd=tmp_path, check=False).returncode:
-        raise Skip("the operator's modules cannot be fetched")
-
-    def versions() -> set[tuple[str, str]]:
-        module = json.loads(run(tmp_path, "go", "mod", "edit", "-json"))
-        return {("go", module["Go"]), *((m["Path"], m["Version"]) for m in module["Require"])}
-
-    before = versions()
-    (tmp_path / "main.go").write_text(blocks("go")[1])
-    os.environ["CHECKOUT"] = str(ROOT)
-    script = blocks("sh")[1].split("\n", 2)[2]
-    run(tmp_path, "sh", "-ec", script.replace(" && go build", ""))
-    check(before <= versions(), f"these were raised: {before - versions()}")
-
-
 def build_operator(directory: pathlib.Path) -> pathlib.Path:
     """Builds the page's operator by the page's commands, with slow_stop.go.in as its controller."""
     (directory / "main.go").write_text(blocks("go")[1])

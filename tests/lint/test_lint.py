@@ -18,7 +18,7 @@ REDUNDANT = "static inline int same(int a) { return a == a; }\n"
 GOOD = {
     "client/good.py": "def good() -> int:\n    return 1\n",
     "scripts/good": "#!/bin/sh\necho good\n",
-    "tests/go/go.mod": "module x\n\ngo 1.19\n",
+    "tests/go/go.mod": "module x\n\ngo 1.27.0\n",
     "tests/x/test_x.c": '#include "bed.h"\n',
     "tests/x/bed.h": "",
 }

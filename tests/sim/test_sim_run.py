@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.pure, pytest.mark.quick, pytest.mark.slow]
 RUN = pathlib.Path(__file__).with_name("run")
 STUBS = {
     "sim": '[ "$2" != --histories ] || : >"$3/sim-1.jsonl"',
-    "go": 'case "$*" in $GO_FAILS) echo "$GO_SAYS" >&2; exit 1 ;; esac',
+    "go": 'case "$*" in $GO_FAILS) echo "$GO_SAYS" >&2; exit 1 ;; env*) echo ${GO:-go99} ;; esac',
     "checker": 'echo "$3: ${VERDICT:=good}: 1 operation"; [ $VERDICT = good ]',
 }
 
@@ -23,6 +23,7 @@ STUBS = {
     ("faults", {"GO_FAILS": "build *"}, 1),
     ("faults", {"GO_FAILS": "mod *"}, 1),
     ("faults", {"GO_FAILS": "mod download", "GO_SAYS": "go.sum: checksum mismatch"}, 1),
+    ("faults", {"GO": "go1.19.8"}, 77),
     ("faults", {"GO_FAILS": "mod download"}, 77),
     ("modes", {"GO_FAILS": "mod download"}, 77),
     ("faults", {"GO_FAILS": "mod download", "TENURE_WERROR": "1"}, 1),

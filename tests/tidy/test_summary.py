@@ -19,7 +19,7 @@ def last_line(path, *options):
 
 
 @pytest.mark.parametrize("kind, reason, failing", [
-    ("skip", "go needs Go 1.21 or later", ("ci", "all")),
+    ("skip", "go needs Go 1.27 or later", ("ci", "all")),
     ("skip", "there is no image of Debian", ("ci", "all")),
     ("skip", "no uvicorn; `scripts/setup --all` installs it", ("ci", "all")),
     ("skip", "a static node cannot load a library", ("ci",)),
@@ -37,7 +37,7 @@ def test_only_a_listed_skip_passes_a_strict_run(tmp_path, kind, reason, failing)
 
 def test_a_client_that_was_left_out_is_a_skip(tmp_path, monkeypatch):
     monkeypatch.setenv("TENURE_STEPS", str(tmp_path / "steps"))
-    leave_out("the Go client", "go needs\nGo 1.21 or later")
+    leave_out("the Go client", "go needs\nGo 1.27 or later")
     assert last_line(tmp_path / "steps") == "0 passed, 0 failed, 1 skipped"
     assert last_line(tmp_path / "steps", "--strict", "ci") == "0 passed, 1 failed, 0 skipped"
 

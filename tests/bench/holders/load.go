@@ -199,11 +199,9 @@ func makeCallers(ctx context.Context, count int) []*caller {
 func atOnce(callers []*caller, work func(*caller)) {
 	var group sync.WaitGroup
 	for _, c := range callers {
-		group.Add(1)
-		go func(c *caller) {
-			defer group.Done()
+		group.Go(func() {
 			work(c)
-		}(c)
+		})
 	}
 	group.Wait()
 }

@@ -1,4 +1,4 @@
-"""Finds a Go toolchain that can build a module. Debian 12's own is too old for the Go client."""
+"""Finds a Go toolchain that can build a module."""
 import os
 import pathlib
 import re
@@ -22,7 +22,7 @@ def find_go(package):
     directory = pathlib.Path(package).resolve()
     files = [path / "go.mod" for path in (directory, *directory.parents)]
     needed = version_in(next((f.read_text("utf-8") for f in files if f.exists()), ""), "^go ")
-    for place in (*os.get_exec_path(), "/usr/local/go/bin", "/usr/lib/go/bin"):
+    for place in (*os.get_exec_path(), "/usr/local/go/bin"):
         go = shutil.which("go", path=place)
         if go and version_in(subprocess.getoutput(f"cd / && '{go}' version"), " go") >= needed:
             if subprocess.run([go, "list", "-deps", "-test", "."], cwd=directory, check=False,

@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 
+from go_toolchain import Unusable, find_go
 from harness import Skip, wait_until
 
 EXAMPLES = os.path.join(os.path.dirname(__file__), "../../../client/examples/http")
@@ -53,8 +54,20 @@ class Example:
 def needs(*programs):
     for program in programs:
         if not shutil.which(program):
-            cure = "; `scripts/setup --all` installs it" if program in ("javac", "mvn") else ""
+            cure = "; the case needs Java 25 and Maven 3.10" if program in ("javac", "mvn") else ""
             raise Skip(f"{program} is not installed{cure}")
+
+
+def go_for(package):
+    """Returns a `go` that can build the package, or skips the case."""
+    try:
+        return find_go(package)
+    except Unusable as reason:
+        raise Skip(str(reason)) from None
+
+
+def build_go_example(program):
+    subprocess.run([go_for(EXAMPLES), "build", "-o", program, "lock.go"], cwd=EXAMPLES, check=True)
 
 
 @contextlib.contextmanager

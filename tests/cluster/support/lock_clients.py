@@ -17,7 +17,7 @@ import sys
 import tempfile
 
 from harness import Skip, check, leave_out
-from http_examples import needs
+from http_examples import go_for, needs
 from redis_port import Error, install
 
 FOLDER = pathlib.Path(__file__).resolve().with_name("redis_clients")
@@ -37,20 +37,17 @@ JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]  # for a quick st
 
 
 def go(*arguments):
-    path = f"{os.environ['PATH']}:/usr/local/go/bin:/usr/lib/go/bin"
-    if not shutil.which("go", path=path):
-        raise Skip("there is no go command")
-    return subprocess.run(["go", *arguments], cwd=FOLDER, env={**os.environ, "PATH": path},
-                          capture_output=True, text=True, check=False)
+    return subprocess.run([go_for(FOLDER), *arguments], cwd=FOLDER, capture_output=True, text=True,
+                          check=False)
 
 
 @functools.cache
 def go_program(age):
-    """The older releases are those of go.mod, which Debian 12's Go can build."""
+    """go.mod pins the libraries' older releases, and newer.mod their latest."""
     module = "-modfile=newer.mod" if age == "newer" else "-modfile=go.mod"
     fetched = go("mod", "download", module)
     if fetched.returncode != 0:
-        raise Skip(f"this Go cannot get the {age} modules: {' '.join(fetched.stderr.split())}")
+        raise Skip(f"the {age} modules cannot be fetched: {' '.join(fetched.stderr.split())}")
     program = os.path.join(os.environ["TENURE_BUILD"], f"redis_locks_{age}")
     built = go("build", "-buildvcs=false", module, f"-tags={age}", "-o", program, ".")
     check(built.returncode == 0, built.stderr)
@@ -88,9 +85,10 @@ def node_folder():
 def java_with_libraries():
     needs("mvn", "javac")
     fetch = ["mvn", "--batch-mode", "--quiet", "-Dmdep.outputFile=classpath",
-             "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"]
+             "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath"]
     # The jars' manifests and annotations name what is not there, hence the two exceptions.
-    javac = 'javac -Xlint:all,-path,-classfile -Werror -proc:none -cp "$(cat classpath)" Locks.java'
+    javac = ("javac --release 25 -Xlint:all,-path,-classfile -Werror "
+             '-cp "$(cat classpath)" Locks.java')
     folder = install("java", ([FOLDER / "pom.xml"], fetch),
                      ([FOLDER / "Locks.java"], ["sh", "-c", javac]))
     return [*JAVA, "-cp", f"{folder}:{(folder / 'classpath').read_text()}"]

@@ -3,12 +3,11 @@ import contextlib
 import os
 import pathlib
 import shutil
-import subprocess
 
 import pytest
 
 from harness import check, wait_until
-from http_examples import EXAMPLES, Example, needs
+from http_examples import EXAMPLES, Example, build_go_example, needs
 from http_failover import await_renewals, cluster_with_http_ports
 
 
@@ -22,9 +21,7 @@ def example_bed(language):
                    "go": [f"{cluster.folder}/lock", "lock"],
                    "curl": [f"{EXAMPLES}/lock.sh", "lock"]}[language]
         if language == "go":
-            os.environ["PATH"] = f"/usr/lib/go/bin:{os.environ['PATH']}:/usr/local/go/bin"
-            needs("go")
-            subprocess.run(["go", "build", "-o", command[0], "lock.go"], cwd=EXAMPLES, check=True)
+            build_go_example(command[0])
         environment = {
             "PATH": f"{cluster.folder}:{os.environ['PATH']}", "TENURE_HTTP": urls[0],
             **dict.fromkeys(("TENURE_TOKEN_FILE", "SSL_CERT_FILE", "CURL_CA_BUNDLE"), token_file)}

@@ -10,7 +10,7 @@ import pytest
 
 from harness import Cluster, check, check_time, free_port, wait_until
 from http_api import HTTP, port_of
-from http_examples import EXAMPLES, Example, needs, slow_replies
+from http_examples import EXAMPLES, Example, build_go_example, needs, slow_replies
 
 TTL_S = 5
 NODE_CLIENT = os.path.join(EXAMPLES, "../../node/tenure.mjs")
@@ -84,12 +84,9 @@ def follow_page(cluster):
 @pytest.mark.time_bound
 @pytest.mark.timeout(180)
 def case_json_example_go():
-    # Debian 12's Go comes first: it is the oldest, and has its library compiled already.
-    os.environ["PATH"] = f"/usr/lib/go/bin:{os.environ['PATH']}:/usr/local/go/bin"
-    needs("go")
     with Cluster(1, options=HTTP) as cluster:
         program = os.path.join(cluster.folder, "lock")
-        subprocess.run(["go", "build", "-o", program, "lock.go"], cwd=EXAMPLES, check=True)
+        build_go_example(program)
         play(cluster, [program], lambda seconds: [str(seconds)])
 
 

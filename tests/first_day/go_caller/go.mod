@@ -1,6 +1,6 @@
 module tenure/tests/first_day/go_caller
 
-go 1.21
+go 1.27.0
 
 require tenure.invalid/tenure v0.4.0
 

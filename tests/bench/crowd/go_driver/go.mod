@@ -1,6 +1,6 @@
 module tenure/tests/bench/crowd/go_driver
 
-go 1.21
+go 1.27.0
 
 require tenure.invalid/tenure v0.4.0
 
