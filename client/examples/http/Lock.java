@@ -1,29 +1,11 @@
-// Holds a lock through the loss of a node, with Tenure's JSON API and JDK 17 or later:
+// Holds a lock through the loss of a node, with Tenure's JSON API and JDK 25:
 //
 //   export TENURE_HTTP=https://a:7421,https://b:7421,https://c:7421 TENURE_TOKEN_FILE=app.token
 //   java Lock.java KEY SECONDS
 //
 // The JDK has no JSON parser, so `quote` and `Reply.field` stand in for your program's library.
-import java.io.ByteArrayInputStream;
-import java.io.IOException;
-import java.net.URI;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse.BodyHandlers;
-import java.nio.file.Files;
-import java.nio.file.Path;
-import java.security.KeyStore;
-import java.security.cert.CertificateFactory;
-import java.time.Duration;
-import java.util.Objects;
-import java.util.UUID;
-import java.util.concurrent.FutureTask;
-import java.util.concurrent.LinkedBlockingQueue;
-import java.util.concurrent.TimeUnit;
-import java.util.function.LongConsumer;
-import java.util.regex.Pattern;
-import javax.net.ssl.SSLContext;
-import javax.net.ssl.TrustManagerFactory;
+import module java.base;
+import module java.net.http;
 
 /** One hold of one key. Each has an owner of its own. */
 public final class Lock {
@@ -45,17 +27,17 @@ public final class Lock {
         }
     }
 
-    public static void main(String[] words) throws Exception {
+    static void main(String[] words) throws Exception {
         if (words.length != 2) throw new IllegalArgumentException("usage: Lock.java KEY SECONDS");
         long workMs = Long.parseLong(words[1]) * 1000;
         boolean wasHeld = new Lock(words[0]).hold(token -> {
-            System.out.println("started " + token); // hand the token to whatever the work writes to
+            IO.println("started " + token); // hand the token to whatever the work writes to
             try {
                 Thread.sleep(workMs);
-            } catch (InterruptedException lost) {
+            } catch (InterruptedException _) {
                 System.err.println("the lock was lost");
             }
-            System.out.println("stopped");
+            IO.println("stopped");
         });
         System.exit(wasHeld ? 0 : 1);
     }
@@ -124,7 +106,7 @@ public final class Lock {
         for (int attempt = 0; nowMs() < untilMs; attempt++) {
             int asked = (node + attempt) % urls.length;
             long sentMs = nowMs();
-            http.sendAsync(request(urls[asked], verb, params), BodyHandlers.ofString())
+            http.sendAsync(request(urls[asked], verb, params), HttpResponse.BodyHandlers.ofString())
                 .handle((answer, error) -> replies.add(error == null
                     ? new Reply(asked, sentMs, answer.statusCode(), answer.body())
                     : new Reply(asked, sentMs, 0, error.toString())));

@@ -127,8 +127,8 @@ final class Locks {
                 ? new Held(null, null) : null;
     }
 
-    public static void main(String[] arguments) {
-        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+    static void main(String[] arguments) {
+        Thread.currentThread().setUncaughtExceptionHandler((_, error) -> {
             error.printStackTrace();
             System.exit(1); // The libraries' threads would keep the process alive.
         });
@@ -153,13 +153,13 @@ final class Locks {
                 if (held != null) {
                     locks.put(key + " " + value, held);
                 }
-                System.out.println(switch (verb) {
+                IO.println(switch (verb) {
                     case "extend" -> held.extend().test(ttl);
                     case "release" -> held.release().getAsBoolean();
                     default -> held != null;
                 });
             } catch (Exception error) {
-                System.out.println(("error " + error + " " + error.getCause()).replace('\n', ' '));
+                IO.println(("error " + error + " " + error.getCause()).replace('\n', ' '));
             }
         }
         System.exit(0);
