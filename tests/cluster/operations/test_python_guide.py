@@ -1,5 +1,6 @@
-"""The named files of docs/python.md do what the page says. python/installed runs its other blocks."""
+"""The named files of docs/python.md do what the page says. python/installed runs the others."""
 import contextlib
+import importlib.metadata
 import importlib.util
 import os
 import pathlib
@@ -45,7 +46,8 @@ def test_the_node_is_empty(repeat):
 @pytest.fixture(name="client")
 def client_of_a_reader(tmp_path, monkeypatch):
     """Saves the page's files in the working directory, and points TENURE_SOCKET at a new node."""
-    for content, name in SAVED_FILE.findall(pathlib.Path(ROOT, "docs/python.md").read_text("utf-8")):
+    page = pathlib.Path(ROOT, "docs/python.md").read_text("utf-8")
+    for content, name in SAVED_FILE.findall(page):
         (tmp_path / name).write_text(content)
     with Cluster(1) as cluster:
         monkeypatch.chdir(tmp_path)
@@ -83,6 +85,10 @@ def case_python_guide_election(client):
     """The service campaigns again after a loss, and has resigned when it exits."""
     if not all(map(importlib.util.find_spec, ("fastapi", "uvicorn"))):
         raise Skip("no fastapi or uvicorn; `scripts/setup --all` installs them")
+    if importlib.metadata.version("fastapi").startswith("0.92."):
+        with open("service.py", "a", encoding="utf-8") as service:
+            # Debian 12's FastAPI ignores the argument `lifespan`, which its router does have.
+            service.write("app.router.lifespan_context = lifespan\n")
     election = client.election("scheduler")
     with python("-m", "uvicorn", "service:app", "--uds", "web.sock") as process:
         wait_until(election.leader, "the service leads")
