@@ -6,7 +6,7 @@ import select
 import time
 
 from crowd_faults import FAULTS, Counts
-from crowd_sites import KEPT_TTL_MS, SITES
+from crowd_sites import KEPT_TTL_MS, SITES, TenureSite
 from harness import check
 
 SHAPES = ("distinct", "one_key", "own_keys")
@@ -18,6 +18,9 @@ GROUP = 10  # waiters that line up together
 AT_NODE = 16  # waiters of one process that get tickets, at least; the rest may wait inside it
 LOOK_S = 0.02
 PATIENCE_S = 60
+# From "Limit the dials" in docs/protocol.md.
+DIALS_PER_S = 100
+C_FIRST_SEARCHES = 3 * 16  # 16 for each kind of call: renewals, waits and all others
 
 
 @dataclasses.dataclass(frozen=True)
@@ -214,10 +217,16 @@ def play(cell):
         return {**figures, "lost": len(game.crowd.lost), "errors": game.crowd.errors}
 
 
+def dials_per_s_max(client):
+    """C's first searches come on top of the rate, and each of them dials every node once."""
+    first_dials = C_FIRST_SEARCHES * len(TenureSite.server_hosts) if client == "c" else 0
+    return DIALS_PER_S + first_dials
+
+
 def missed_counts(cell, figures):
     """The bounds that no load on the machine excuses."""
     handshakes_max = 600 if (cell.client, cell.shape) == ("c", "one_key") else 150
-    bounds = {"lost": 0, "unserved": 0, "dials_per_s": 100}
+    bounds = {"lost": 0, "unserved": 0, "dials_per_s": dials_per_s_max(cell.client)}
     if cell.shape != "own_keys" and cell.fault != "calm":
         bounds["handshakes"] = handshakes_max
     return [f"{name} is {figures[name]}, over {most}" for name, most in bounds.items()

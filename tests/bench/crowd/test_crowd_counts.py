@@ -29,6 +29,17 @@ def test_the_busiest_second_may_begin_at_any_sample():
 
 @pytest.mark.pure
 @pytest.mark.quick
+@pytest.mark.parametrize("client", CLIENTS)
+def test_only_c_may_add_its_first_searches_to_the_rate_of_dials(client):
+    cell, most = Cell(client, "distinct", "resets"), 244 if client == "c" else 100
+    figures = {"lost": 0, "unserved": 0, "handshakes": 0}
+    assert missed_counts(cell, {**figures, "dials_per_s": most}) == []
+    assert missed_counts(cell, {**figures, "dials_per_s": most + 1}) == [
+        f"dials_per_s is {most + 1}, over {most}"]
+
+
+@pytest.mark.pure
+@pytest.mark.quick
 def test_only_a_later_group_overtakes():
     assert count_overtakers([3, 0, 12, 10]) == 0
     assert count_overtakers([0, 12, 25, 3, 10]) == 2
