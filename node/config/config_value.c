@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "client/config/config_secret.h"
 #include "fsm/base/digits.h"
 #include "fsm/base/duration.h"
 #include "fsm/base/units.h"

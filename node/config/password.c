@@ -10,8 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/config/config_secret.h"
 #include "fsm/base/utf8.h"
-#include "node/config/config_text.h"
 
 #define TOO_LONG "the password is longer than 512 bytes"
 

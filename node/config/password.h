@@ -21,7 +21,7 @@ struct password {
     uint8_t quoted[PASSWORD_LEN_MAX];
 };
 
-/* Reads the password from a one-line text file in any encoding of config_text.h, and trims the
+/* Reads the password from a one-line text file in any encoding of config_file.h, and trims the
  * white space around it. May block. On failure returns STATUS_INVALID, with a message that names
  * the file but reveals nothing of its contents. */
 NODISCARD enum status password_read(const char *path, struct password *out_password,

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/config/config_secret.h"
 #include "fsm/base/check.h"
-#include "node/config/config_text.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

@@ -26,6 +26,7 @@
 #include <unistd.h>
 
 #include "client/cli/commands/dev_clients.h"
+#include "client/cli/commands/dev_password.h"
 #include "client/cli/commands/secret.h"
 #include "client/cli/screen.h"
 
@@ -40,7 +41,7 @@
 #define VOTERS_WANTED  3u
 #define ENDING_MS_MAX  1000u
 #define TEXT_LEN_MAX   256u
-#define URL_LEN_MAX    (2 * TEXT_LEN_MAX + 32)
+#define URL_LEN_MAX    (DEV_PASSWORD_SIZE + TEXT_LEN_MAX + 32)
 #define LOOPBACK       "127.0.0.1"
 #define ANY_PORT       LOOPBACK ":0"
 #define REMOTE_PORT    7422u /* node 1's network port with --remote; the others follow it */
@@ -84,8 +85,8 @@ struct dev {
     const char *remote; /* the IP address of the network ports; NULL without --remote */
     char client_token[PATH_MAX];
     char password_file[PATH_MAX];
-    char password[TEXT_LEN_MAX];
-    char program[PATH_MAX]; /* the path of tenured */
+    char password[DEV_PASSWORD_SIZE]; /* percent-encoded */
+    char program[PATH_MAX];           /* the path of tenured */
     struct dev_node nodes[NODES_MAX];
     unsigned count;
     uint64_t until_ns;
@@ -236,8 +237,9 @@ static bool make_password(struct dev *dev)
         complain(dev->password_file, strerror(errno));
         return false;
     }
-    if (!read_line(dev->password_file, dev->password, sizeof dev->password)) {
-        complain(dev->password_file, "holds no password; remove it to get a new one");
+    const char *why = dev_password_read(dev->password_file, dev->password);
+    if (why != NULL) {
+        complain(dev->password_file, why);
         return false;
     }
     return true;

@@ -1,5 +1,6 @@
 /* Text as editors save it: encodings, line ends, white space, and tokens in messages. */
 #include "client/config/config_file.h"
+#include "client/config/config_secret.h"
 #include "node/config/config_text.h"
 #include "tests/unit.h"
 
