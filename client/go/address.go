@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
 	"net/netip"
@@ -102,19 +103,19 @@ func (a *address) credentials() (*credentials, *Error) {
 	if a.tokenFile == "" {
 		return &credentials{}, nil
 	}
-	file, err := os.ReadFile(a.tokenFile)
+	file, err := readText(a.tokenFile)
 	if os.IsNotExist(err) {
 		return nil, errorf(ErrInvalid, "cannot read token_file: %w; %s", err, tokenFileHint)
 	} else if err != nil {
 		return nil, errorf(ErrInvalid, "cannot read token_file: %w", err)
 	}
-	token, _, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(string(file), "\ufeff")), "\n")
+	token, _, _ := strings.Cut(strings.TrimSpace(string(file)), "\n")
 	if token = strings.TrimSpace(token); token == "" || tokenPattern.FindString(token) != token {
 		return nil, errorf(ErrInvalid, "%s does not begin with an access token; %s", a.tokenFile, tokenFileHint)
 	}
 	path, c := a.caFile, &credentials{token: token, files: string(file)}
 	if path != "" {
-		if file, err = os.ReadFile(path); err != nil {
+		if file, err = readText(path); err != nil {
 			return nil, errorf(ErrInvalid, "cannot read ca_file: %w", err)
 		}
 		c.files += string(file)
@@ -127,4 +128,10 @@ func (a *address) credentials() (*credentials, *Error) {
 		return nil, errorf(ErrInvalid, "%s has no valid certificate", path)
 	}
 	return c, nil
+}
+
+// readText reads a file without its byte order marks. A bundle may have one for each file in it.
+func readText(path string) ([]byte, error) {
+	file, err := os.ReadFile(path)
+	return bytes.ReplaceAll(file, []byte("\ufeff"), nil), err
 }

@@ -289,7 +289,8 @@ func TestFailureToConnectNamesItsCause(t *testing.T) {
 	text, _ := os.ReadFile(good)
 	_, root, _ := strings.Cut(string(text), "\n")
 	unknown := "tenure_" + strings.Repeat("0", 64) + "\n"
-	for name, text := range map[string]string{"empty": "", "unknown": unknown + root, "rootless": unknown} {
+	files := map[string]string{"empty": "", "unknown": unknown + root, "rootless": unknown, "bom": "\ufeff" + root}
+	for name, text := range files {
 		must(t, os.WriteFile(directory+"/"+name, []byte(text), 0o600))
 	}
 	port, silent := "tenure://"+shared.file("api-address")+"?token_file=", newRelay(t, 0)
@@ -306,6 +307,7 @@ func TestFailureToConnectNamesItsCause(t *testing.T) {
 		{port + directory + "/empty", "access token", tenure.ErrInvalid},
 		{port + directory + "/unknown", "token", tenure.ErrDenied},
 		{port + directory + "/rootless", "certificate", tenure.ErrDenied},
+		{port + directory + "/unknown&ca_file=" + directory + "/bom", "token is wrong", tenure.ErrDenied},
 		{port + good + "&ca_file=" + directory + "/empty", "certificate", tenure.ErrInvalid},
 	} {
 		bad, c := bad, tenuretest.NewClient(t, bad.address)

@@ -521,6 +521,24 @@ await {
     }
   },
 
+  // A new client refuses the file until it is corrected. One that runs keeps its last root.
+  async damaged_root() {
+    const copy = `${tokenFile}.copy`, whole = readFileSync(tokenFile, "utf8");
+    const indented = whole.replaceAll("\n", "\n  ");
+    writeFileSync(copy, indented);
+    const tenure = connect({ tokenFile: copy, ca: undefined });
+    await assert.rejects(tenure.hold("job", assert.fail),
+      ({ code, message }) => code === "INVALID" && message.includes(copy));
+    await connect({ tokenFile: copy }).hold("job", () => {}); // `ca` replaces the root
+    writeFileSync(copy, `\ufeff${whole}`, "utf16le");
+    await assert.rejects(connect({ tokenFile: copy }).hold("job", assert.fail, { waitMs: 0 }),
+      ({ code, message }) => code === "INVALID" && message.includes(copy));
+    writeFileSync(copy, whole);
+    await tenure.hold("job", () => writeFileSync(copy, indented));
+    await assert.rejects(tenure.observe("job", () => assert.fail("seen")), /seen/);
+    await tenure.hold("job", () => {}, { waitMs: 0 }); // the observer has closed its connection
+  },
+
   // Node keeps a signal of AbortSignal.any or AbortSignal.timeout alive while it has a listener.
   async signal_listeners() {
     const tenure = connect(), quit = new AbortController();

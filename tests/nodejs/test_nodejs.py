@@ -59,7 +59,7 @@ def case_nodejs_options(name):
 
 @pytest.mark.parametrize(
     "name", ["observer_throws", "denied", "who", "gateway", "late_grant", "stale_grant", "distant",
-             "corrected_token"])
+             "corrected_token", "damaged_root"])
 def case_nodejs_failures(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()
