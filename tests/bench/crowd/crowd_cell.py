@@ -20,7 +20,8 @@ LOOK_S = 0.02
 PATIENCE_S = 60
 # From "Limit the dials" in docs/protocol.md.
 DIALS_PER_S = 100
-C_FIRST_SEARCHES = 3 * 16  # 16 for each kind of call: renewals, waits and all others
+C_KINDS_OF_CALL = 3  # renewals, waits and all others
+C_FIRST_SEARCHES, C_FIRST_SEARCHES_FAR, C_FAR_MS = 16, 64, 10  # for each kind of call
 
 
 @dataclasses.dataclass(frozen=True)
@@ -217,16 +218,18 @@ def play(cell):
         return {**figures, "lost": len(game.crowd.lost), "errors": game.crowd.errors}
 
 
-def dials_per_s_max(client):
+def dials_per_s_max(cell):
     """C's first searches come on top of the rate, and each of them dials every node once."""
-    first_dials = C_FIRST_SEARCHES * len(TenureSite.server_hosts) if client == "c" else 0
-    return DIALS_PER_S + first_dials
+    if cell.client != "c":
+        return DIALS_PER_S
+    searches = C_FIRST_SEARCHES if cell.round_trip_ms < C_FAR_MS else C_FIRST_SEARCHES_FAR
+    return DIALS_PER_S + C_KINDS_OF_CALL * searches * len(TenureSite.server_hosts)
 
 
 def missed_counts(cell, figures):
     """The bounds that no load on the machine excuses."""
     handshakes_max = 600 if (cell.client, cell.shape) == ("c", "one_key") else 150
-    bounds = {"lost": 0, "unserved": 0, "dials_per_s": dials_per_s_max(cell.client)}
+    bounds = {"lost": 0, "unserved": 0, "dials_per_s": dials_per_s_max(cell)}
     if cell.shape != "own_keys" and cell.fault != "calm":
         bounds["handshakes"] = handshakes_max
     return [f"{name} is {figures[name]}, over {most}" for name, most in bounds.items()

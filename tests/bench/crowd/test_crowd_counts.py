@@ -30,8 +30,10 @@ def test_the_busiest_second_may_begin_at_any_sample():
 @pytest.mark.pure
 @pytest.mark.quick
 @pytest.mark.parametrize("client", CLIENTS)
-def test_only_c_may_add_its_first_searches_to_the_rate_of_dials(client):
-    cell, most = Cell(client, "distinct", "resets"), 244 if client == "c" else 100
+@pytest.mark.parametrize("round_trip_ms, most_in_c", [(0, 244), (20, 676)])
+def test_only_c_may_add_its_first_searches_to_the_rate_of_dials(client, round_trip_ms, most_in_c):
+    cell = Cell(client, "distinct", "resets", round_trip_ms=round_trip_ms)
+    most = most_in_c if client == "c" else 100
     figures = {"lost": 0, "unserved": 0, "handshakes": 0}
     assert missed_counts(cell, {**figures, "dials_per_s": most}) == []
     assert missed_counts(cell, {**figures, "dials_per_s": most + 1}) == [
