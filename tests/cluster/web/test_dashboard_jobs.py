@@ -4,6 +4,7 @@ import re
 import subprocess
 import sys
 
+from access_bed import Token, basic, change, grant, with_token
 from browser import open_browser
 from dashboard_bed import HOUR_MS, SECRET, cluster_with_http, get, open_dashboard
 from harness import check, wait_until
@@ -25,6 +26,14 @@ with Api(sys.argv[1], 10) as api:
 def contend(api, key):
     api.claim(key, owner="holder", ttl_ms=HOUR_MS)
     api.send("acquire", key=key, owner="next", ttl_ms=HOUR_MS, wait_ms=55_000, deadline_ms=60_000)
+
+
+def share_owner(node, api, ns, owner):
+    """Uses the owner's name here, in another process, and here again."""
+    api.claim("k", ns=ns, owner=owner, ttl_ms=HOUR_MS)
+    subprocess.run([sys.executable, "-c", CLAIM, node.socket_path, ns, owner, *sys.path],
+                   check=True, timeout=30)
+    api.claim("k", ns=ns, owner=owner, ttl_ms=HOUR_MS)
 
 
 def case_dashboard_gives_a_holder_only_an_age() -> None:
@@ -125,12 +134,25 @@ def case_dashboard_names_a_shared_owner() -> None:
     """Unless the name is the value of a Redis lock."""
     with open_dashboard() as (browser, _, node, api):
         for ns, owner, shown in ("default", "twins", "twins"), ("redis:0", SECRET, "(hidden)"):
-            api.claim("k", ns=ns, owner=owner, ttl_ms=HOUR_MS)
-            subprocess.run([sys.executable, "-c", CLAIM, node.socket_path, ns, owner, *sys.path],
-                           check=True, timeout=30)
-            api.claim("k", ns=ns, owner=owner, ttl_ms=HOUR_MS)
+            share_owner(node, api, ns, owner)
             browser.wait_for("#findings .source", f"owner_shared: {shown}")
         check(SECRET not in json.dumps(get(node, "/api/overview")), "a lock's value is sent")
+
+
+def case_shared_owner_is_named_only_to_a_reader_of_all_namespaces() -> None:
+    with cluster_with_http(1, "--voters", "1") as cluster, cluster.nodes[0].api() as api:
+        [node] = cluster.nodes
+        share_owner(node, api, "jobs", "twins")
+        change(node, "mode", value="enforce")
+        for principal, ns, name in ("all", "*", "twins"), ("outsider", "other", ""):
+            grant(node, principal, "read", ns)
+            token = Token(node, principal)
+            with with_token(node, token) as reader:
+                status = reader.status()
+            overview = json.loads(get(node, "/api/overview", basic("", token.secret))[1])
+            for shown in status, overview["status"]:
+                check((int(shown["owners_shared"]), shown["owner_shared"]) == (1, name), shown)
+            check(name or "twins" not in json.dumps(overview), f"{principal} sees {overview}")
 
 
 def case_dashboard_suggests_no_command_without_a_quorum() -> None:
