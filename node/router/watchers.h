@@ -48,7 +48,7 @@
 #define WATCHERS_HISTORY_MAX 65536u /* most changes kept in the history */
 
 /* Most bytes that the history of lease changes may take. WATCHERS_HISTORY_MAX changes fit if the
- * names in each take up to 380 bytes; with longer names the history holds fewer changes. */
+ * names in each take up to 290 bytes; with longer names the history holds fewer changes. */
 #define WATCHERS_HISTORY_LEN_MAX (32u * 1024u * 1024u)
 
 #define WATCHERS_MAX 1024u /* most watch streams on one node */
