@@ -112,6 +112,19 @@ async def test_false_keeps_what_the_default_has_left_once_it_had_a_turn(world, f
     assert await heir.shutdown(stop=False) == 0 and not fleet.stops
 
 
+async def test_a_pool_that_has_missed_a_takeover_leaves_the_record_alone(world, fleet):
+    [worker], unaware = await gateways(fleet, 1, **DEFAULTS), await fleet.pool(**DEFAULTS)
+    await worker.shutdown()
+    await world.at(101_000)  # it has adopted the sandbox
+    world.node.fault = lambda method: Fault.REFUSE if method == "watch" else None
+    world.node.stop()
+    world.node.start()
+    taker = await fleet.pool(**DEFAULTS)
+    await warm(taker, "alice", "0")
+    await taker.shutdown(stop=False)
+    assert await unaware.shutdown(stop=False) == 0 and not fleet.stops
+
+
 # --- stop="last" ---
 
 
