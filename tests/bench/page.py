@@ -17,23 +17,25 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: "One Redis"}
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
-    "Writes": "**Takes, beside one Redis.** Three nodes check, encrypt and sync each write, on "
-              "shared cores. Redis syncs once, and has no failover.",
-    "Reads": "**Reads.** A majority must confirm a linearizable read. Redis answers from the "
-             "primary's memory, even if another has replaced it.",
+    "Writes": "**Takes, beside one Redis.** Three nodes on the same cores each check, encrypt and "
+              "sync a write. One Redis syncs it once, and has no failover.",
+    "Reads": "**Reads.** Tenure's leader answers a read only after a majority has confirmed that "
+             "it still leads. A Redis primary answers from memory, even if it has been replaced.",
     "Lone owner": "**One voter's reads.** A read costs the node more processor time than `GET` "
-                  "costs Redis. Its reply is a whole lease, with its token and the time left.",
+                  "costs Redis. The node's reply is a whole lease, with its token and the time "
+                  "left.",
     "Python": "**Python's threads.** The interpreter runs one thread at a time, and the nodes "
-              "compete with it for the cores. So calls reach the leader a few at a time, and few "
-              "share an entry of the log. Three nodes then need more processor time for a call "
-              "than three Redis servers.",
+              "compete with it for the cores. So calls reach the leader only a few at a time, and "
+              "the leader can batch few of them into one entry of its log. With such small "
+              "batches, three nodes need more processor time for a call than three Redis servers.",
     "Python's locks": "**Python's locks.** Tenure's lock is renewed in the background, which costs "
                       "the client a thread and its bookkeeping. redis-py's `Lock` is not renewed.",
-    "Renewals": "**Renewals, beside etcd.** Tenure syncs each on a majority, and etcd keeps it in "
-                "the leader's memory.",
-    "Large tables": "**Memory.** A lease needs memory for its fencing token and two indexes.",
-    "Cost": "**Processor time and bytes per take.** Each of three nodes does the work, and writes "
-            "whole blocks to its log.",
+    "Renewals": "**Renewals, beside etcd.** Tenure syncs each renewal to a majority's disks, "
+                "whereas etcd keeps it only in the leader's memory.",
+    "Large tables": "**Memory.** Besides its key and owner, a lease needs memory for its fencing "
+                    "token and two indexes.",
+    "Cost": "**Processor time and bytes per take.** Each of the three nodes processes every take, "
+            "and writes whole disk blocks to its log.",
 }
 
 
