@@ -23,6 +23,7 @@ struct run_plan {
      * called at once; -1 if there is none. */
     int news_fd;
     bool nested; /* true if this process itself runs under another `hold` or `teardown` */
+    bool quiet;  /* true if only failures are reported */
     const struct watched_lease *lease;
     /* NULL if the command runs only once. Otherwise this process keeps its standard input and
      * output for the next run, and sets the flag if it passes on a signal that asks it to end. */

@@ -53,6 +53,15 @@ def case_quiet_hold_at_a_terminal():
         check((code, shown) == (0, b"ran"), f"exit {code}, and the terminal shows {shown}")
 
 
+@pytest.mark.slow
+def case_quiet_hold_with_a_background_job():
+    """The upload outlasts the 5 s after which `hold` otherwise names what it waits for."""
+    with Cluster(1) as cluster:
+        said = run(cluster, cluster.nodes[0], "k", "--quiet", "--",
+                   "sh", "-c", "(sleep 7; echo uploaded) &")
+        check(said == (0, "uploaded\n", ""), f"a successful upload gives {said}")
+
+
 def case_quiet_hold_reports_failures():
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
