@@ -113,5 +113,5 @@ grep -q '107 bytes' "$folder/err" || fail "a long path: $(cat "$folder/err")"
     fail "a short path in a long directory"
 stopped=$("$tenure" cluster dev --stop --dir "$long/near")
 grep -q 'socket near/1/api.sock ' "$folder/out" || fail "$(cat "$folder/out")"
-expect "a stop by the long path" "stopped 1 nodes" "$stopped"
+expect "a stop by the long path" "stopped 1 node" "$stopped"
 echo "cluster dev: all as expected; three voters with TLS after $took ms"

@@ -359,8 +359,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
         json_set(object, "stopped", json_number(stopped));
         json_print(object);
     } else {
-        bool is_singular = stopped == 1 && screen_is_used(cli); /* scripts may match "nodes" */
-        printf("stopped %u node%s\n", stopped, is_singular ? "" : "s");
+        printf("stopped %u node%s\n", stopped, stopped == 1 ? "" : "s");
     }
     if (stopped == 0 && cli->options.dir == NULL) {
         hint(HINT_DIR);

@@ -84,7 +84,7 @@ def case_dev_kills_a_stuck_node(tmp_path):
             os.kill(int(pid_file.read_text()), signal.SIGSTOP)
         finally:
             done = subprocess.run([*command, "--stop"], capture_output=True, text=True, check=True)
-        check(done.stdout == "stopped 1 nodes\n" and
+        check(done.stdout == "stopped 1 node\n" and
               done.stderr.count("node 1 did not stop in time, so it is killed") == 1, f"{done}")
 
 
