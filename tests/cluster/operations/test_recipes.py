@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 
-from console import ROOT, Reader
+from console import ROOT, SAVED_FILE, Reader
 from harness import Cluster, Skip, check, wait_until
 from held_commands import Queues, leave
 from hosts import Network
@@ -24,12 +24,13 @@ EXAMPLES = "client/python/examples"
 ELECTION = "An election from another host"
 FENCING = "Fence writes to a database"
 FASTAPI = "A FastAPI handler with a limit for each user"
+FASTAPI_LOCK = "A FastAPI handler with a lock for each customer"
 CELERY = "A Celery task that runs once"
 STREAM = "A streamed response"
 USE_POSTGRESQL = "export PATH={}:$PATH PGHOST={} PGUSER=postgres PSQL_PAGER="
 DJANGO_STREAM = "A streamed response in Django"
 DJANGO = "A transaction under a lock"
-OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, DJANGO)
+OWN_CASES = (ELECTION, FENCING, FASTAPI, FASTAPI_LOCK, CELERY, DJANGO)
 # A reader that leaves while a write waits for it, so that the generator stands at its `yield`.
 STALLED_READER = """
 import asyncio, stream
@@ -85,6 +86,11 @@ def start_as_cron(command, node, home):
                             stderr=subprocess.STDOUT)
 
 
+def cron_script():
+    page = pathlib.Path(ROOT, PAGE).read_text("utf-8")
+    return next(content for content, name in SAVED_FILE.findall(page) if name == "once.sh")
+
+
 def mail_of(*jobs):
     return "".join(job.communicate(timeout=60)[0] for job in jobs)
 
@@ -93,17 +99,17 @@ def mail_of(*jobs):
                          ids=["trap", "timeout"])
 def case_recipes_cron_time_limit(first_line):
     """The recipe's time limit, with shorter times, ends all of a hanging job before the next."""
-    limit = re.search(r"`(timeout .*?)` before", pathlib.Path(ROOT, PAGE).read_text("utf-8"))[1]
-    limit = re.sub(r"\b1[hm]\b", "1s", limit)
     with Cluster(1) as cluster, temporary_folder() as home:
+        pathlib.Path(home, "once.sh").write_text(cron_script().replace("-k 1m", "-k 1s"))
         script = pathlib.Path(home, "sync.sh")
         script.write_text(f"#!/bin/sh\n{first_line}\n"
                           "sh -c 'trap : TERM; for _ in $(seq 200); do echo on; sleep 0.1; done'\n")
         script.chmod(0o755)
-        both = (f"{limit} tenure hold sync --ttl 3s --wait 0s --quiet -- ./sync.sh; "
+        both = ("sh once.sh sync 5m 1s sync --ttl 3s --wait 0s -- ./sync.sh; "
                 "tenure hold sync --quiet -- sh -c 'echo next; sleep 0.5'")
         mail = mail_of(start_as_cron(both, cluster.nodes[0], home)).splitlines()
         check(0 < mail.count("on") < 200 and "on" not in mail[mail.index("next"):], f"{mail}")
+        check(any(line.startswith("timeout: sending") for line in mail), f"no cause in {mail}")
 
 
 def case_recipes_cron():
@@ -111,11 +117,12 @@ def case_recipes_cron():
     text = pathlib.Path(ROOT, PAGE).read_text("utf-8")
     crontab = "".join(re.findall(r"```crontab\n(.*?)```", text, re.DOTALL))
     check("%" not in crontab, "cron turns % into a new line")
-    backup, sync = re.findall(r"^(?:[\d*/]+ ){5}(.*)", crontab, re.MULTILINE)
+    sync, backup = re.findall(r"^(?:[\d*/]+ ){5}(.*)", crontab, re.MULTILINE)
     with Cluster(3) as cluster, temporary_folder() as home:
         runs = pathlib.Path(home, "runs")
         runs.touch()
-        for name, rest in (("backup", ""), ("sync", "while [ -e runs ]; do sleep 0.05; done")):
+        pathlib.Path(home, "once.sh").write_text(cron_script())
+        for name, rest in (("backup", ""), ("sync", "until [ -e synced ]; do sleep 0.05; done")):
             script = pathlib.Path(home, f"{name}.sh")
             script.write_text(f"#!/bin/sh\necho {name} >>runs\n{rest}\n")
             script.chmod(0o755)
@@ -123,30 +130,41 @@ def case_recipes_cron():
         def fire(command):
             return [start_as_cron(command, node, home) for node in cluster.nodes]
 
-        mail = mail_of(*fire(backup)) + mail_of(*fire(backup))
-        first = fire(sync)
-        wait_until(lambda: "sync" in runs.read_text() and
-                   sum(job.poll() is None for job in first) == 1, "only one host still syncs")
-        with cluster.leader().api() as api:  # The next run is due, and the first still lasts.
-            api.result("take", key="sync/turn", owner="test", ttl_ms=60_000)
-            api.result("release", key="sync/turn", owner="test")
-        second = fire(sync)
-        mail += mail_of(*second)
-        check(sorted(job.returncode for job in second) == [1, 1, 121], "no run was skipped")
-        check(runs.read_text() == "backup\nsync\n", f"these jobs ran: {runs.read_text()}")
-        runs.unlink()
-        mail += mail_of(*first)
+        def end_turn(job):
+            """Makes the job's next run due."""
+            with cluster.leader().api() as api:
+                api.result("take", key=f"{job}/turn", owner="test", ttl_ms=60_000)
+                api.result("release", key=f"{job}/turn", owner="test")
+
+        def remains_one(jobs):
+            return sum(job.poll() is None for job in jobs) == 1
+
+        syncs = fire(sync)
+        wait_until(lambda: runs.read_text() and remains_one(syncs), "only one host still syncs")
+        end_turn("sync")
+        mail = mail_of(*fire(sync))  # skipped, since the first run still lasts
+        backups = fire(backup)
+        with cluster.leader().api() as api:
+            wait_until(lambda: api.result("describe", key="data")["waiting"] == 1 and
+                       remains_one(backups), "one backup waits for the sync")
+        check(runs.read_text() == "sync\n", f"during the sync, these ran: {runs.read_text()}")
+        pathlib.Path(home, "synced").touch()
+        mail += mail_of(*syncs, *backups) + mail_of(*fire(backup))
+        check(runs.read_text() == "sync\nbackup\n", f"these jobs ran: {runs.read_text()}")
         check(not mail, f"cron would mail: {mail}")
 
+        runs.unlink()
         pathlib.Path(home, "sync.sh").unlink()
-        hold = sync.partition("&&")[2]
-        check("cannot run" in mail_of(start_as_cron(hold, cluster.nodes[0], home)),
-              "a missing script causes no mail")
+        end_turn("sync")
+        check("cannot run" in mail_of(*fire(sync)), "a missing script causes no mail")
 
+        end_turn("backup")
         for node in cluster.nodes[1:]:
             node.kill()
-        for job in fire(backup) + fire(hold):
-            check(re.search("UNAVAILABLE|UNKNOWN", mail_of(job)), "an outage causes no mail")
+        for job in fire(backup):
+            mail = mail_of(job)
+            check(re.search("(?s)(UNAVAILABLE|UNKNOWN).*backup did not start", mail),
+                  f"in an outage, cron mails: {mail}")
         check(not runs.exists(), "a job ran without a quorum")
 
 
@@ -167,7 +185,8 @@ def follow(shell, section):
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("section", [FASTAPI, STREAM], ids=["handler", "stream"])
+@pytest.mark.parametrize("section", [FASTAPI, FASTAPI_LOCK, STREAM],
+                         ids=["handler", "lock", "stream"])
 def case_recipes_fastapi(section):
     """The server has a network of its own, since the page uses a fixed port."""
     require_modules("fastapi", "uvicorn")
