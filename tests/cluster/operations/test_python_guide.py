@@ -5,6 +5,7 @@ import importlib.util
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import sys
 
@@ -96,7 +97,8 @@ def case_python_guide_election(client):
         client.release("scheduler")
         wait_until(election.leader, "the service leads again")
         said = subprocess.check_output(["curl", "-s", "--unix-socket", "web.sock", "web/leader"])
-        check(said == b'{"host":"%s"}' % election.leader().meta, f"/leader answers {said}")
+        name = f"{socket.gethostname()}:{process.pid}"
+        check(said.decode() == f'{{"leader":"{name}"}}', f"/leader answers {said}")
         process.send_signal(signal.SIGTERM)
         process.wait()
     check(election.leader() is None, "the service has not resigned")
