@@ -2,7 +2,7 @@
 // their objects as one JSON array. A field that is unknown, repeated, in the wrong case or of the
 // wrong type is an error, as it is for "kubectl apply --validate=strict".
 //
-// With --chart it renders a Helm chart instead. Helm 3.13 is used because Debian 12's Go builds it.
+// With --chart it renders a Helm chart instead.
 package main
 
 import (

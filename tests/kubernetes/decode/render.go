@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"sort"
+	"slices"
 	"strings"
 
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	"k8s.io/client-go/rest"
 )
 
@@ -29,12 +30,12 @@ func render(arguments []string) error {
 	if err != nil {
 		return err
 	}
-	given, err := chartutil.ReadValues(input)
+	given, err := common.ReadValues(input)
 	if err != nil {
 		return err
 	}
-	release := chartutil.ReleaseOptions{Name: arguments[1], Namespace: "leases", IsUpgrade: len(arguments) == 3}
-	values, err := chartutil.ToRenderValues(chart, given, release, nil) // checks the schema
+	release := common.ReleaseOptions{Name: arguments[1], Namespace: "leases", IsUpgrade: len(arguments) == 3}
+	values, err := util.ToRenderValues(chart, given, release, nil) // checks the schema
 	if err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func render(arguments []string) error {
 			manifests = append(manifests, strings.TrimPrefix(text, "---\n"))
 		}
 	}
-	sort.Strings(manifests)
+	slices.Sort(manifests)
 	_, err = fmt.Println(strings.Join(manifests, "\n---\n"))
 	return err
 }
