@@ -190,6 +190,19 @@ async def test_a_pool_that_was_just_killed_does_not_count_as_serving(world, flee
     assert f"count as dead: {killed.owner_id}" in caplog.text
 
 
+@pytest.mark.parametrize("killed_s", [8, 18, 22, 27, 31, 52])
+async def test_the_last_reports_each_sandbox_that_it_leaves_to_a_silent_pool(
+        world, fleet, caplog, killed_s):
+    """The sandbox's lease outlasts the pool's own by 9 s."""
+    killed, last = [await fleet.pool(**DEFAULTS) for _ in range(2)]
+    await world.at(9000)
+    await warm(killed)
+    await crash(killed)
+    await world.at(9000 + killed_s * 1000)
+    assert await last.shutdown(stop="last", timeout_ms=8000) == 1 and not fleet.stops
+    assert "leaves 1 sandboxes" in caplog.text and "remove them at the backend" in caplog.text
+
+
 @pytest.mark.parametrize("killed_ms, timeout_ms, left", [
     (0, 30_000, 0), (TTL_MS + 1, 30_000, 0), (TTL_MS + 1, GRACE_MS, 1),
 ])
