@@ -17,16 +17,17 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: "One Redis"}
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
-    "Writes": "**Takes, beside one Redis.** Three nodes on the same cores each check, encrypt and "
-              "sync a write. One Redis syncs it once, and has no failover.",
+    "Writes": "**Takes, beside one Redis.** Each of Tenure's three nodes checks, encrypts and "
+              "syncs every write, and here they share the same cores. One Redis syncs a write "
+              "only once, but has no failover.",
     "Reads": "**Reads.** Tenure's leader answers a read only after a majority has confirmed that "
              "it still leads. A Redis primary answers from memory, even if it has been replaced.",
     "Lone owner": "**One voter's reads.** A read costs the node more processor time than `GET` "
                   "costs Redis. The node's reply is a whole lease, with its token and the time "
                   "left.",
-    "Python": "**Python's threads.** The interpreter runs one thread at a time, and the nodes "
-              "compete with it for the cores. So calls reach the leader only a few at a time, and "
-              "the leader can batch few of them into one entry of its log. With such small "
+    "Python": "**Python's threads.** Tenure's leader saves work by storing many calls as one "
+              "batch. But Python runs one thread at a time, and here it also shares the cores "
+              "with the nodes, so its calls arrive only a few at a time. With such small "
               "batches, three nodes need more processor time for a call than three Redis servers.",
     "Python's locks": "**Python's locks.** Tenure's lock is renewed in the background, which costs "
                       "the client a thread and its bookkeeping. redis-py's `Lock` is not renewed.",
@@ -100,10 +101,11 @@ class Page:
         if not (port and socket and port["leads"] and socket["leads"]):
             return "Takes at 64 connections have not been measured on all systems."
         return wrapped(f"On {self.facts['cores']} cores and with 64 connections, three Tenure "
-                       f"nodes with TLS commit {factor(port['leads'][ETCD])} times as many takes "
-                       "as three etcd members without it. At their Unix sockets they commit "
-                       f"{factor(socket['leads'][REPLICATED])} times as many as Redis with two "
-                       "replicas and `WAITAOF`.")
+                       f"nodes with TLS grant {factor(port['leads'][ETCD])} times as many leases "
+                       "a second as three etcd members without TLS. At their Unix sockets, the "
+                       f"nodes grant {factor(socket['leads'][REPLICATED])} times as many as Redis "
+                       "with two replicas, where each write waits for a replica's disk "
+                       "(`WAITAOF`).")
 
     def losses(self):
         """The causes for the rows in which a peer is ahead."""
