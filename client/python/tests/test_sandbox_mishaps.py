@@ -212,6 +212,24 @@ async def test_a_peer_cannot_stop_a_sandbox_between_a_turns_health_check_and_its
     assert turn.holds() and turn.instance == fleet.backend.instances.get(ID) == old
 
 
+async def test_an_acquire_after_a_destroy_does_not_share_a_check_from_before_it(fleet):
+    """The check's answer is late, and the second acquire queues behind the first."""
+    async def find_before_a_destroy(sandbox_id):
+        del fleet.backend.find
+        found = await fleet.backend.find(sandbox_id)
+        assert await other.destroy(*PAIR)
+        later.append(asyncio.create_task(pool.acquire(*PAIR)))
+        await asyncio.sleep(0.1)
+        return found
+
+    pool, other, later = await fleet.pool(), await fleet.pool(), []
+    old = (await warm(pool)).instance
+    fleet.backend.find = find_before_a_destroy
+    await pool.acquire(*PAIR)
+    assert (await later[0]).instance == fleet.backend.instances.get(ID) != old
+    assert not any(pool.end_counts.values())
+
+
 async def test_a_create_that_loses_to_another_specification_replaces_the_winner(fleet):
     class Contested(MemoryBackend):
         async def create(self, sandbox_id, identity, *, spec, **_):

@@ -32,11 +32,12 @@ class HealthChecker:
 
     async def check(self, sandbox_id: str, began_ns: int) -> Instance | None:
         """The check before a turn. A check that ended after ``began_ns`` is not repeated, so the
-        acquires that queued behind it share its result."""
+        acquires that queued behind it share its result. But a result counts only while the lease
+        has had no break since, because another gateway may have destroyed the sandbox in one."""
         entry, queue = self._registry.entries.get(sandbox_id), self._registry.queues[sandbox_id]
         fallback = None
         if entry is not None and entry.is_verified and entry.instance.health is Health.READY:
-            fallback = entry.instance
+            fallback = None if entry.may_be_stopped else entry.instance
         if queue.checked_ns >= began_ns:
             if fallback is not None:
                 return fallback
