@@ -3,9 +3,13 @@
 The ledger is a namespace of its own, with one owner that all gateways share:
 
     limit     its identity is the hard limit; it is created first, and so expires first
-    ready     its metadata is the token of ``limit``: an inventory has been complete since then
+    counted   its metadata is the epoch of the last complete inventory
     r:TOKEN   a reservation, whose permit on ``slots`` was granted within the limit
     s:ID      a sandbox, whose permit has no limit; its metadata says since when it is missing
+
+An *epoch* is the token of ``limit`` with the cluster's id. So a new one begins whenever slots may
+have been lost: by a purge, by expiry or by a restore. The ledger is ready once it has been counted
+in the present epoch.
 
 In DeerFlow's ledger time alone frees no slot, so the leases have the longest TTL and each
 ``reconcile`` renews them. A method takes several calls. They are ordered so that a crash between
@@ -71,22 +75,22 @@ class CapacityLedger:
     def revision(self) -> int:
         """A number that changes with every reservation and sandbox."""
         with self._failing_as("read"):
-            return _digest(self._open(), self._slots())
+            return _digest(self._epoch(self._open()), self._slots())
 
     def reserve(self, token: str) -> Any:
         """GRANTED, FULL or NOT_READY. Repeating it with the same token takes no second slot."""
         if not token:
             raise ValueError("token must not be empty")
         with self._failing_as("reserve"):
-            if (ready := self._ready_token()) is None:
+            if (epoch := self._counted_epoch()) is None:
                 return self._status("NOT_READY")
             permit = Permit(_SLOTS, limit=self._hard_limit)
             outcome = self._client.claim(f"r:{token}", ttl_ms=_TTL_MS, permits=[permit])
             if outcome.kind is Kind.FULL:
                 return self._status("FULL")
             self._expect_ok(outcome)
-            # If the ledger was emptied just before the claim, the room that it found is not real.
-            if self._ready_token() != ready:
+            # If the ledger lost slots just before the claim, the room that it found is not real.
+            if self._counted_epoch() != epoch:
                 self._client.release(outcome.key, if_token=outcome.token)
                 return self._status("NOT_READY")
             return self._status("GRANTED")
@@ -121,8 +125,8 @@ class CapacityLedger:
             if limit is None:
                 return False
             self._client.renew_all(ttl_ms=_TTL_MS)
-            slots = self._slots()
-            if _digest(limit, slots) != expected_revision:
+            slots, epoch = self._slots(), self._epoch(limit)
+            if _digest(epoch, slots) != expected_revision:
                 return False
             for sandbox_id, token in remote_sandboxes.items():
                 reservation = None if slots.pop(f"r:{token}", None) is None else token
@@ -130,9 +134,8 @@ class CapacityLedger:
             if complete:
                 for lease in slots.values():
                     self._age(lease, reservation_max_age_ms)
-                if self._ready_token() != limit.token:
-                    ready = self._client.claim("ready", ttl_ms=_TTL_MS, meta=b"%d" % limit.token)
-                    self._expect_ok(ready)
+                if self._counted_epoch() != epoch:
+                    self._expect_ok(self._client.claim("counted", ttl_ms=_TTL_MS, meta=epoch))
             return True
 
     def close(self) -> None:
@@ -174,13 +177,17 @@ class CapacityLedger:
             )
         return limit
 
-    def _ready_token(self) -> int | None:
-        """The token of ``limit`` if the ledger is ready."""
-        limit, ready = self._client.owners(["limit", "ready"])
+    def _epoch(self, limit: Lease) -> bytes:
+        return f"{limit.token} {self._client.hello().values['cluster_id']}".encode()
+
+    def _counted_epoch(self) -> bytes | None:
+        """The epoch if the ledger is ready. The cluster's id is read last, so that no restore can
+        hide behind the leases."""
+        limit, counted = self._client.owners(["limit", "counted"])
         self._check(limit)
-        if limit is None or ready is None or ready.meta != b"%d" % limit.token:
+        if limit is None or counted is None or counted.meta != self._epoch(limit):
             return None
-        return limit.token
+        return counted.meta
 
     def _slots(self) -> dict[str, Lease]:
         return {one.key: one for one in self._client.leases() if one.key.startswith(("r:", "s:"))}
@@ -223,6 +230,6 @@ class CapacityLedger:
             )
 
 
-def _digest(limit: Lease, slots: Mapping[str, Lease]) -> int:
-    listed = [(lease.key, lease.token) for lease in (limit, *slots.values())]
+def _digest(epoch: bytes, slots: Mapping[str, Lease]) -> int:
+    listed = [epoch, *((lease.key, lease.token) for lease in slots.values())]
     return int.from_bytes(hashlib.sha256(repr(listed).encode()).digest()[:7], "big")

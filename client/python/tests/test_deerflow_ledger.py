@@ -5,6 +5,7 @@ DeerFlow's own tests of its ledger are the suite `ledger` of tests/deerflow/run.
 
 import contextlib
 import inspect
+import secrets
 
 import pytest
 
@@ -42,6 +43,11 @@ class Bed:
 
     def keys(self):
         return [lease.key for lease in self.client.leases() if ":" in lease.key]
+
+    def restore_without(self, key):
+        """As a restore of a snapshot that lacks this lease."""
+        self.client.release(key)
+        self.node._cluster_id = secrets.token_hex(16)
 
 
 @contextlib.contextmanager
@@ -82,12 +88,13 @@ def check_a_purge_during_a_reserve_admits_nobody(bed):
 TRACK_END = '''        if reservation:
             self._client.release(f"r:{reservation}")
 '''
+RECHECK = "if self._counted_epoch() != epoch:\n                self._client.release"
 TRACK_START = "        if lease is None:\n            # The node never"
 
 
 @pytest.mark.parametrize("check, right, wrong", [
     (check_no_slot_is_free_during_a_track, TRACK_START, TRACK_END + TRACK_START),
-    (check_a_purge_during_a_reserve_admits_nobody, "self._ready_token() != ready", "False"),
+    (check_a_purge_during_a_reserve_admits_nobody, RECHECK, RECHECK.replace("if", "if False and")),
 ], ids=["releasing before tracking", "not rechecking ready"])
 def test_the_limit_holds_and_does_not_without_its_safeguard(bed, check, right, wrong):
     check(bed)
@@ -108,6 +115,27 @@ def test_only_a_complete_inventory_makes_it_ready_and_a_stale_one_changes_nothin
                                 reservation_max_age_ms=0)
     ledger.track("over-the-limit")
     assert bed.keys() == ["r:a", "s:box", "s:over-the-limit"]
+
+
+def test_a_restored_ledger_admits_nobody_until_an_inventory_that_began_after_the_restore(bed):
+    ledger = bed.ledger(2)
+    assert reconcile(ledger)
+    revision = ledger.revision()
+    ledger.track("box")
+    bed.restore_without("s:box")
+    assert ledger.reserve("a") == "NOT_READY"
+    assert not ledger.reconcile(expected_revision=revision, remote_sandboxes={}, complete=True,
+                                reservation_max_age_ms=0)
+    assert reconcile(ledger, {"box": None})
+    assert [ledger.reserve(token) for token in "ab"] == ["GRANTED", "FULL"]
+
+
+@pytest.mark.parametrize("step", range(3))
+def test_a_restore_during_a_reserve_admits_nobody(bed, step):
+    ledger, calls = bed.ledger(), iter(range(99))
+    assert reconcile(ledger, {"box": None})
+    ledger._client.before = lambda: next(calls) == step and bed.restore_without("s:box")
+    assert ledger.reserve("a") == "NOT_READY" and bed.keys() == []
 
 
 def test_a_slot_is_freed_when_it_has_been_missing_for_the_whole_age(bed):
