@@ -180,7 +180,7 @@ def case_worst_table(rounds):
             command(cluster, first, "snapshot", "restore", saved, "--wait-for-holders=0s",
                     "--data", first.data)
             start(cluster, first)
-            expect_table(first, 0, rounds)
+            expect_table(first, rounds, rounds)
         peak_mib = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss // 1024
         return f"snapshot: {os.path.getsize(saved) >> 20} MiB; largest process: {peak_mib} MiB"
 
