@@ -1,4 +1,4 @@
-"""Sandbox pools whose cluster is restored from a snapshot that is out of date."""
+"""Sandbox pools whose cluster is restored or recovered from data that is out of date."""
 import shutil
 
 import pytest
@@ -32,6 +32,26 @@ def restore(cluster, path, wait_ms):
     cluster.restart(node)
 
 
+def copy_data(cluster):
+    """Returns the directory of a survivor that lacks all later entries."""
+    node, path = cluster.nodes[0], f"{cluster.folder}/survivor"
+    node.kill()
+    shutil.copytree(node.data, path)
+    cluster.restart(node)
+    return path
+
+
+def recover(cluster, path, wait_ms):
+    node = cluster.nodes[0]
+    node.kill()
+    shutil.rmtree(node.data)
+    shutil.move(path, node.data)
+    done = cluster.cli(node, "cluster", "recover", "--data", node.data, "--yes-i-know",
+                       f"--wait-for-holders={wait_ms}ms")
+    check(done[0] == 0, str(done))
+    cluster.restart(node)
+
+
 @pytest.mark.quick
 @pytest.mark.slow
 def case_restored_owner_yields_to_the_true_one():
@@ -53,20 +73,22 @@ def case_restored_owner_yields_to_the_true_one():
 
 @pytest.mark.quick
 @pytest.mark.slow
-def case_restore_stops_no_sandbox_in_use():
-    """The owner comes back before the gateway whose turn the snapshot lacks."""
+@pytest.mark.parametrize("keep, go_back", [(save, restore), (copy_data, recover)],
+                         ids=["restore", "recovery"])
+def case_lost_entries_stop_no_sandbox_in_use(keep, go_back):
+    """The owner comes back before the gateway whose turn the cluster has lost."""
     backend = MemoryBackend()
     with Cluster(1) as cluster:
         path = cluster.nodes[0].socket_path
         with gateway(path, backend, ttl_ms=20_000) as owner, \
                 gateway(path, backend, ttl_ms=NEVER_MS) as user:
             owner.acquire("alice", "1").release()
-            saved = save(cluster)
+            saved = keep(cluster)
             turn = user.acquire("alice", "1")
             owner.acquire("alice", "1").release()
-            restore(cluster, saved, 0)
+            go_back(cluster, saved, 0)
             owner.acquire("alice", "1").release()
-            owner.shutdown(timeout_ms=500)
+            owner.shutdown(stop=True, timeout_ms=500)
             check(user.locate(turn.instance).instance is not None, "it was stopped in a turn")
 
 

@@ -128,8 +128,10 @@ class Node(MemoryNode):
         self._become_new_cluster([])
 
     def recover(self):
-        """Becomes a new cluster with all leases."""
+        """Becomes the cluster's next generation, with the same id and all leases."""
+        cluster_id, generation = self._cluster_id, self._generation
         self._become_new_cluster(self._save())
+        self._cluster_id, self._generation = cluster_id, generation + 1
 
     def restore(self):
         """Becomes a new cluster that lacks the latest leases, and has some that have ended."""

@@ -1,4 +1,4 @@
-"""Two fleets on one backend, and a fleet whose cluster is restored."""
+"""Two fleets on one backend, and a fleet whose cluster is restored or recovered."""
 
 import asyncio
 import re
@@ -172,6 +172,26 @@ async def test_sandboxes_stay_with_a_fleet_that_lives_through_restores(
         assert all(await fleet.peer.owners([kept.id, orphan.id]))
     assert (await warm(first)).instance == kept.instance and not fleet.stops
     assert "another fleet" not in caplog.text
+
+
+@pytest.mark.parametrize("event", ["restore", "recover"])
+async def test_an_idle_sandbox_is_stopped_only_after_the_grace(world, fleet, event):
+    await warm(await fleet.pool(idle_timeout_ms=1000))
+    getattr(world.node, event)()
+    await world.at(GRACE_MS - 1)
+    assert not fleet.stops
+    await world.at(GRACE_MS + 2 * ADOPTION_MS)
+    assert len(fleet.stops) == 1
+
+
+async def test_a_recovery_writes_again_only_the_records_of_earlier_clusters(world, fleet):
+    await warm(await fleet.pool())
+    old_mark = fleet.backend.instances[ID].fleet
+    for event in (world.node.restore, world.node.recover):
+        event()
+        await world.at(world.ms + ADOPTION_MS)
+        keys = [one.key async for one in fleet.peer.leases(prefix="fleet/")]
+        assert keys == [f"fleet/{old_mark}"]
 
 
 async def test_a_pool_that_leaves_right_after_a_restore_passes_the_old_mark_on(world, fleet):

@@ -76,6 +76,12 @@ class Node(MemoryNode):
         self.stop()
         self.start(forget=True)
 
+    def recover(self):
+        """Becomes the cluster's next generation, from a survivor that has none of the leases."""
+        cluster_id, generation = self._cluster_id, self._generation
+        self.restore()
+        self._cluster_id, self._generation = cluster_id, generation + 1
+
     def due_ns(self):
         """The instants at which the passing of time alone gives a waiter or watcher news."""
         if not self._is_awaited():

@@ -243,6 +243,7 @@ class MemoryNode:
         token_floor = max(token_before + 1, time.time_ns() // 1_000_000 * 1024)
         self._table = LeaseTable(limits=self._limits, token_floor=token_floor)
         self._cluster_id = secrets.token_hex(16)
+        self._generation = 1
         self._clock_runs_from(self._clock.now_ms())
 
     def _clock_runs_from(self, now_ms: int) -> None:
@@ -522,7 +523,7 @@ class MemoryNode:
             "version": "memory",
             "protocol": PROTOCOL_VERSION,
             "cluster_id": self._cluster_id,
-            "generation": 1,
+            "generation": self._generation,
             "node_id": self._cluster_id[:16],
         }
 
