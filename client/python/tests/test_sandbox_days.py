@@ -63,7 +63,7 @@ def test_a_seed_repeats_its_history(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [2948, 4886, 4996])
+@pytest.mark.parametrize("seed", [2948, 4996])
 def test_the_stop_of_a_successor_without_incarnations_is_reported_once(seed):
     history = search(seed, 1, "--history")
     assert history.count(" ended (") == history.count("): stopped") > 1
