@@ -186,7 +186,7 @@ def case_old_gossip():
 
 def run_printed(cluster, node, command):
     """Runs a command of doctor's advice on that node's host, and returns its output."""
-    program, *arguments = shlex.split(command.replace("DIR", node.data))
+    program, *arguments = shlex.split(command.replace("TTL", "0s").replace("DIR", node.data))
     done = subprocess.run([cluster.program(program), *arguments], capture_output=True, text=True,
                           env={**os.environ, "TENURE_SOCKET": node.socket_path}, check=False)
     check(done.returncode == 0, f"{command}: exit {done.returncode}: {done.stdout}{done.stderr}")
