@@ -262,9 +262,11 @@ def check_befallen(cluster, node, api, ways, slack_s):
         waiting, ended_s = set(ways), {}
         while waiting:
             for way in sorted(waiting):
+                outcome = api.claim(way, owner="peer", ttl_ms=60000)["outcome"]
+                # Look after the reply: a slow claim can begin before the kill and be granted after.
                 if way not in ended_s and helds[way].has_ended():
                     ended_s[way] = time.monotonic()
-                if api.claim(way, owner="peer", ttl_ms=60000)["outcome"] == "GRANTED":
+                if outcome == "GRANTED":
                     check(way in ended_s, f"{way}: granted while the command runs")
                     slack_s[way] = min(time.monotonic() - ended_s[way], slack_s.get(way, TTL_S))
                     api.one("release", way, owner="peer")
