@@ -467,7 +467,8 @@ static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
     subject->unanswered = true;
     subject->knows_us = false; /* it may have restarted and forgotten us */
     subject->voucher_id = 0;
-    if (subject->member.link != SWIM_LINK_UP) {
+    bool is_watched = subject->member.state == MEMBER_STATE_ALIVE && !needs_probes(subject);
+    if (subject->member.link != SWIM_LINK_UP && !is_watched) {
         swim_accuse(swim, subject, now_ns);
     }
 }

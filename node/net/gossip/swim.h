@@ -8,7 +8,8 @@
  *     state of the links is reported (swim_link); a suspect has neither a reply nor a link.
  *   - A node without a log leaves the members that it has no link to (SWIM_LINK_INDIRECT) to the
  *     nodes that link to all. It probes such a member only if it is suspect, or if the last table
- *     from a link did not show it alive. Those tables also correct its name and a wrong death.
+ *     from a link did not show it alive. Those tables also correct its name, and a wrong suspicion
+ *     or death.
  *   - A node in contact with a member ignores rumours of its death, and sends them to it, so
  *     that it can refute them. One witness alone makes nobody dead.
  *   - Among many, every other probe goes to the successor in the ring of ids, so that chance

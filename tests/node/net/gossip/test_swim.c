@@ -357,6 +357,16 @@ UNIT(test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral)
     swim_destroy(swim);
 }
 
+/* Without UDP the member could not refute the suspicion, and the next table may be 45 s away. */
+UNIT(test_swim__a_table_ends_a_sidecars_suspicion)
+{
+    struct swim *swim = start_alone(SWIM_LINK_INDIRECT);
+    assert_int_equal(told(swim, MEMBER_STATE_SUSPECT, 5, world_id(2)), MEMBER_STATE_SUSPECT);
+    show_in_table(swim, world_id(2), "one", 10 * SECOND);
+    assert_int_equal(run_unanswered(swim, 10, 30)->state, MEMBER_STATE_ALIVE);
+    swim_destroy(swim);
+}
+
 /* Runs the timers between these two seconds, and counts how often it asks for a table. */
 static unsigned count_exchanges(struct swim *swim, uint64_t from_s, uint64_t to_s)
 {
