@@ -2,7 +2,7 @@
  *
  * Small requests have room of their own, so large ones never hold them up. Large ones start in the
  * order in which they arrived, but renewals and releases go first, in room of their own: a holder
- * of many leases must not lose them because others claim in bulk. */
+ * of many leases must not lose them because others claim in bulk or flood the node. */
 #include "node/api/native/api_internal.h"
 
 static bool may_start_small(const struct api_conn *conn, size_t len);
@@ -17,14 +17,16 @@ bool api_conn_may_start(struct api_conn *conn, size_t len)
     if (!list_linked(&conn->large)) {
         list_append(conn->is_urgent ? &api->large_urgent : &api->large_other, &conn->large);
     }
-    if (first_large(api) != conn || api->retained_len + len > API_RETAINED_LEN_MAX) {
+    if (first_large(api) != conn) {
         return false;
     }
     if (conn->is_urgent) {
-        return client_memory_has_room(api->memory, CLIENT_USE_URGENT_CALLS);
+        return api->memory->lens[CLIENT_USE_URGENT_CALLS] + len <= API_RETAINED_LEN_MAX &&
+               client_memory_has_room(api->memory, CLIENT_USE_URGENT_CALLS);
     }
     /* Its reply will be queued whether there is room for that or not. */
-    return client_memory_has_room(api->memory, CLIENT_USE_LARGE_CALLS) &&
+    return api->retained_len + len <= API_RETAINED_LEN_MAX &&
+           client_memory_has_room(api->memory, CLIENT_USE_LARGE_CALLS) &&
            client_memory_has_room(api->memory, CLIENT_USE_OUTPUT);
 }
 

@@ -585,6 +585,33 @@ UNIT_WITH(test_api__a_large_call_leaves_small_ones_their_room, setup, teardown)
     assert_true(connections(0));
 }
 
+UNIT_WITH(test_api__a_large_renewal_has_room_of_its_own, setup, teardown)
+{
+    bed.hold = true;
+    bed.keep_len = 2 * (size_t)API_RETAINED_LEN_MAX;
+    int flood = bed_connect(&bed);
+    bed_message(1, 10, &in);
+    say(flood, &in);
+    assert_true(held(1));
+    bed.keep_len = API_RETAINED_LEN_MAX;
+    int holder = ask_large("renew", 2);
+    assert_true(held(2));
+    assert_int_equal(stats_of().retained_len, 3 * (size_t)API_RETAINED_LEN_MAX);
+
+    /* That room has a limit, and a connection with few requests keeps its reserve. */
+    int late = ask_large("renew", 3);
+    drive_for(bed.loop, 20);
+    assert_int_equal(bed.held_count, 2);
+    buf_clear(&in);
+    bed_message(4, 10, &in);
+    say(flood, &in);
+    assert_true(held(3));
+    (void)close(flood);
+    (void)close(holder);
+    (void)close(late);
+    assert_true(connections(0));
+}
+
 UNIT_WITH(test_api__an_idle_connection_may_always_ask, setup, teardown)
 {
     bed.hold = true;
