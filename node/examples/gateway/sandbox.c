@@ -57,10 +57,9 @@ void sandbox_init(int argc, char **argv)
 {
     uint64_t token = 0;
     if (argc == 2 && strcmp(argv[0], "sandbox") == 0 && line_parse_number(argv[1], &token)) {
+        signal(SIGCHLD, SIG_DFL); /* the gateway ignores it, and a child inherits that */
         exit(sandbox_process_run(token));
     }
-    /* The kernel now reaps the sandboxes that end. In return, waitpid() and pclose() fail. */
-    signal(SIGCHLD, SIG_IGN);
 }
 
 struct sandboxes *sandboxes_create(const char *location, struct error *error)
@@ -79,11 +78,15 @@ struct sandboxes *sandboxes_create(const char *location, struct error *error)
         return NULL;
     }
     sandboxes->directory = location;
+    /* The kernel now reaps the sandboxes that end. In return, waitpid() and pclose() fail until
+     * sandboxes_destroy(). */
+    signal(SIGCHLD, SIG_IGN);
     return sandboxes;
 }
 
 void sandboxes_destroy(struct sandboxes *sandboxes)
 {
+    signal(SIGCHLD, SIG_DFL);
     free(sandboxes);
 }
 
