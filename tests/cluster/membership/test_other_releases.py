@@ -124,7 +124,8 @@ def case_newer_format_is_left_alone(what, set_format):
         node.process = None
         check(code == 3 and why in node.tail(2), f"exit {code}: {node.tail(3)}")
         for word in "--dry-run", "--yes-i-know":
-            done = subprocess.run([cluster.program("tenured"), "--recover", node.data, word],
+            done = subprocess.run([cluster.program("tenured"), "--recover", node.data, word,
+                                   "--wait-for-holders=0s"],
                                   capture_output=True, text=True, timeout=30, check=False)
             check(done.returncode == 3 and why in done.stderr, f"recover {word}: {done}")
         check(contents(node.data) == before, "a file has changed")
