@@ -7,9 +7,9 @@ The ledger is a namespace of its own, with one owner that all gateways share:
     r:TOKEN   a reservation, whose permit on ``slots`` was granted within the limit
     s:ID      a sandbox, whose permit has no limit; its metadata says since when it is missing
 
-An *epoch* is the token of ``limit`` with the cluster's id. So a new one begins whenever slots may
-have been lost: by a purge, by expiry or by a restore. The ledger is ready once it has been counted
-in the present epoch.
+An *epoch* is the token of ``limit`` with the cluster's id and generation. So a new one begins
+whenever slots may have been lost: by a purge, by expiry, or by a restore or recovery. The ledger is
+ready once it has been counted in the present epoch.
 
 In DeerFlow's ledger time alone frees no slot, so the leases have the longest TTL and each
 ``reconcile`` renews them. A method takes several calls. They are ordered so that a crash between
@@ -178,7 +178,9 @@ class CapacityLedger:
         return limit
 
     def _epoch(self, limit: Lease) -> bytes:
-        return f"{limit.token} {self._client.hello().values['cluster_id']}".encode()
+        """A restore changes the cluster's id, and a recovery its generation."""
+        cluster = self._client.hello().values
+        return f"{limit.token} {cluster['cluster_id']} {cluster['generation']}".encode()
 
     def _counted_epoch(self) -> bytes | None:
         """The epoch if the ledger is ready. The cluster's id is read last, so that no restore can

@@ -130,6 +130,15 @@ def test_a_restored_ledger_admits_nobody_until_an_inventory_that_began_after_the
     assert [ledger.reserve(token) for token in "ab"] == ["GRANTED", "FULL"]
 
 
+def test_a_recovered_ledger_admits_nobody_until_an_inventory(bed):
+    ledger = bed.ledger()
+    assert reconcile(ledger, {"box": None})
+    bed.client.release("s:box")  # a recovery can lose entries, and keeps the cluster's id
+    bed.node._generation += 1
+    assert ledger.reserve("a") == "NOT_READY"
+    assert reconcile(ledger, {"box": None}) and ledger.reserve("a") == "FULL"
+
+
 @pytest.mark.parametrize("step", range(3))
 def test_a_restore_during_a_reserve_admits_nobody(bed, step):
     ledger, calls = bed.ledger(), iter(range(99))
