@@ -488,11 +488,11 @@ UNIT_WITH(test_cli__a_holder_looks_for_namesakes_again, set_up, tear_down)
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}},
         ANSWER(locked), /* the name lock */
+        {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},      /* the queue */
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}}, /* the queue */
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},
-        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
-        {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}}, /* the queue */
+        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}}, /* the queue */
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}},
-        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}}, /* the queue */
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
         ANSWER(granted),
