@@ -212,7 +212,7 @@ def case_claim_beside_namesake():
             finish_claim(claim)
 
             holder, claim = queues.enter("k"), queues.start("k", *same, verb=verb)
-            wait_until(lambda: "same" in queues.cli("describe", "k", "--why")[1], "it waits")
+            wait_until(lambda: name_locks(queues), "the claim has its name lock")
             held = queues.start("k", *same, *WAITS)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 held.process.wait(0.5)
@@ -227,7 +227,7 @@ def case_interrupted_claim_frees_name_lock(verb):
         queues.cli("claim", "k", "--owner", "holder")
         claim = queues.start("k", "--owner", "same", "--wait", "20s", verb=verb)
         wait_until(lambda: "same" in queues.cli("describe", "k", "--why")[1], "it waits")
-        check(name_locks(queues), "it has no name lock")
+        wait_until(lambda: name_locks(queues), "it has its name lock")
         claim.process.send_signal(signal.SIGTERM)
         check(claim.process.wait(20) == -signal.SIGTERM, f"exit {claim.process.returncode}")
         check(not name_locks(queues), "its name lock is left")
