@@ -245,6 +245,11 @@ def case_hold_beside_library_namesake():
         check(claim.result()["outcome"] == "GRANTED", claim.result())
         said = held.process.communicate(timeout=20)
         check((held.process.returncode, said[0]) == (121, ""), f"it ran beside the claim: {said}")
+        lease = queues.describe("k")["lease"]
+        is_intact = lease is not None and lease["token"] == claim.result()["token"]
+    # A strict xfail mark would also hide a failure of the steps above.
+    check(not is_intact, "the limit is gone: expect an intact lease here, and correct cli.md")
+    pytest.xfail("the refused hold has replaced the lease of a library with the same owner")
 
 
 def case_try_beside_paused_namesake():
