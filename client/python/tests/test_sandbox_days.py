@@ -77,9 +77,3 @@ def test_a_create_that_takes_its_lease_back_looks_for_room_again():
 @pytest.mark.slow
 def test_a_late_stop_of_a_replaced_sandbox_leaves_the_slot_to_its_successor():
     assert "1 of 1 runs" in search(206576771, 1)
-
-
-@pytest.mark.slow
-@pytest.mark.xfail(reason="only a record keeps the slot of an unanswered create, and that can fail")
-def test_a_create_whose_answer_and_record_are_lost_keeps_its_slot():
-    assert "1 of 1 runs" in search(8126, 1)

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+import tenure.aio
 from fleet_bed import Fleet
 from sandbox_bed import ID, PAIR, HookedBackend, fails, warm
 from tenure.sandbox import BackendError, Capabilities, CapacityError, Health
@@ -150,6 +151,36 @@ async def test_an_eviction_keeps_the_slot_of_a_create_without_an_answer(world, f
     assert not await third.destroy(*PAIR)
     with pytest.raises(CapacityError):
         await acquire
+    assert await fleet.peer.owner(f"slot/{ID}")
+
+
+@pytest.mark.parametrize("is_recorded", [True, pytest.param(False, marks=pytest.mark.xfail(
+    reason="only a record keeps the slot of an unanswered create, and that can fail",
+    raises=AssertionError, strict=True))])
+async def test_a_failed_acquire_keeps_the_slot_of_a_create_without_an_answer(
+    fleet, monkeypatch, is_recorded
+):
+    """The other gateway's request for the slot fails, so it cannot tell whose slot that is."""
+    pool, other = [await fleet.pool(fleet_capacity=1, **SLOW) for _ in range(2)]
+
+    def refuse(method, prefix):
+        original = getattr(tenure.aio.Client, method)
+
+        async def call(client, key, **options):
+            if key.startswith(prefix):
+                raise tenure.UnavailableError("no leader")
+            return await original(client, key, **options)
+
+        monkeypatch.setattr(tenure.aio.Client, method, call)
+
+    if not is_recorded:
+        refuse("claim", "ready/")
+    fleet.backend.before["create"] = fails(ConnectionResetError())
+    with pytest.raises(BackendError):
+        await pool.acquire(*PAIR)
+    refuse("acquire", "slot/")
+    with pytest.raises(tenure.TenureError):
+        await other.acquire(*PAIR)
     assert await fleet.peer.owner(f"slot/{ID}")
 
 
