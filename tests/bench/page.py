@@ -17,26 +17,29 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: "One Redis"}
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
-    "Writes": "**Takes, beside one Redis.** Each of Tenure's three nodes checks, encrypts and "
-              "syncs every write, and here they share the same cores. One Redis syncs a write "
-              "only once, but has no failover.",
-    "Reads": "**Reads.** Tenure's leader answers a read only after a majority has confirmed that "
-             "it still leads. A Redis primary answers from memory, even if it has been replaced.",
-    "Lone owner": "**One voter's reads.** A read costs the node more processor time than `GET` "
-                  "costs Redis. The node's reply is a whole lease, with its token and the time "
-                  "left.",
-    "Python": "**Python's threads.** Tenure's leader saves work by storing many calls as one "
-              "batch. But Python runs one thread at a time, and here it also shares the cores "
-              "with the nodes, so its calls arrive only a few at a time. With such small "
-              "batches, three nodes need more processor time for a call than three Redis servers.",
-    "Python's locks": "**Python's locks.** Tenure's lock is renewed in the background, which costs "
-                      "the client a thread and its bookkeeping. redis-py's `Lock` is not renewed.",
-    "Renewals": "**Renewals, beside etcd.** Tenure syncs each renewal to a majority's disks, "
+    "Writes": "**One Redis writes faster than three nodes.** Each of Tenure's nodes checks, "
+              "encrypts and syncs every write, and here they share the same cores. One Redis "
+              "syncs a write only once, but has no failover.",
+    "Reads": "**Redis reads faster.** Tenure's leader answers a read only after a majority has "
+             "confirmed that it still leads. A Redis primary answers from memory, even if it has "
+             "been replaced.",
+    "Lone owner": "**One Redis can be faster than one node.** A read costs the node more processor "
+                  "time than `GET` costs Redis. The node's reply is a whole lease, with its "
+                  "fencing token and the time left.",
+    "Python": "**Python's threads can be faster with Redis.** Tenure's leader saves work by "
+              "storing many calls as one batch. But Python runs one thread at a time, and here it "
+              "also shares the cores with the nodes, so its calls arrive only a few at a time. "
+              "With such small batches, three nodes need more processor time for a call than "
+              "three Redis servers.",
+    "Python's locks": "**redis-py's `Lock` is cheaper.** It is not renewed. Tenure's lock is "
+                      "renewed in the background, which costs the client a thread and its "
+                      "bookkeeping.",
+    "Renewals": "**etcd renews faster.** Tenure syncs each renewal to a majority's disks, "
                 "whereas etcd keeps it only in the leader's memory.",
-    "Large tables": "**Memory.** Besides its key and owner, a lease needs memory for its fencing "
-                    "token and two indexes.",
-    "Cost": "**Processor time and bytes per take.** Each of the three nodes processes every take, "
-            "and writes whole disk blocks to its log.",
+    "Large tables": "**Redis needs less memory.** Besides each lease's key and owner, Tenure "
+                    "stores its fencing token, and keeps lookup structures that find the lease.",
+    "Cost": "**One Redis needs less processor time and disk for a write.** Each of Tenure's three "
+            "nodes processes every write, and writes whole disk blocks to its log.",
 }
 
 
@@ -100,12 +103,12 @@ class Page:
         port, socket = (self.rows.get(line.label) for line in (rows.REMOTE, rows.SYNCED))
         if not (port and socket and port["leads"] and socket["leads"]):
             return "Takes at 64 connections have not been measured on all systems."
-        return wrapped(f"On {self.facts['cores']} cores and with 64 connections, three Tenure "
-                       f"nodes with TLS grant {factor(port['leads'][ETCD])} times as many leases "
-                       "a second as three etcd members without TLS. At their Unix sockets, the "
-                       f"nodes grant {factor(socket['leads'][REPLICATED])} times as many as Redis "
-                       "with two replicas, where each write waits for a replica's disk "
-                       "(`WAITAOF`).")
+        return wrapped(f"Over TCP, three Tenure nodes with TLS grant {factor(port['leads'][ETCD])} "
+                       "times as many leases a second as three etcd members without TLS. Over "
+                       f"Unix sockets, they grant {factor(socket['leads'][REPLICATED])} times as "
+                       "many as Redis with two replicas, where each write waits for a replica's "
+                       "disk (`WAITAOF`). Both comparisons use 64 connections on "
+                       f"{self.facts['cores']} cores.")
 
     def losses(self):
         """The causes for the rows in which a peer is ahead."""
