@@ -211,3 +211,23 @@ async def test_an_outage_after_the_grace_does_not_use_up_the_wait_either(fleet):
     late = await fleet.pool(capacity=2)
     await asyncio.sleep(SETTLED_S)
     assert not fleet.stops and await owned(fleet, [full, late]) == [2, 2]
+
+
+async def test_a_pass_that_overlaps_another_does_not_undo_its_adoption(world, fleet, monkeypatch):
+    """A script that calls `reconcile` on a new pool also starts the background pass."""
+    pool, node = await fleet.pool(reconcile_interval_ms=60_000), world.node
+    await world.at(GRACE_MS + 1000)
+    await fleet.backend.plant()
+    put = node._put
+
+    def put_grants_late(connection, reply, grants):
+        if "GRANTED" not in repr(reply):
+            return put(connection, reply, grants)
+        world.loop.call_later(0.1, put, connection, reply, grants)
+        world.loop.call_later(0.101, node._attend, connection, 0)
+
+    monkeypatch.setattr(node, "_put", put_grants_late)
+    first = asyncio.create_task(pool.reconcile())
+    await asyncio.sleep(0.05)
+    await asyncio.gather(first, pool.reconcile())
+    assert await owned(fleet, [pool]) == [1]
