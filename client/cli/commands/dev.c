@@ -106,6 +106,7 @@ static bool choose_socket(const struct dev *dev, struct dev_node *node);
 static bool path_of(char *out, const char *directory, const char *name);
 static bool make_password(struct dev *dev);
 static bool warn_of_stopped_members(struct dev *dev);
+static bool running_members_fit(struct dev *dev);
 static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
 static enum exit_code write_tokens(const struct dev *dev, const struct tenure_reply *reply);
@@ -183,6 +184,9 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
         return EXIT_CODE_USAGE;
     }
     dev->until_ns = tenure_now_ns() + START_NS_MAX;
+    if (!running_members_fit(dev)) {
+        return EXIT_CODE_UNAVAILABLE;
+    }
     struct dev_node *first = &dev->nodes[0];
     if (!node_start(dev, first) || !node_await(dev, first)) {
         return EXIT_CODE_UNAVAILABLE;
@@ -261,6 +265,19 @@ static bool warn_of_stopped_members(struct dev *dev)
                     "ask for %u nodes, or use another --dir\n",
                     number, number);
             break;
+        }
+    }
+    return true;
+}
+
+/* Returns false, with an error, if a member that runs already does not answer, or lacks a port that
+ * is asked for. Checking that first keeps a refused command from starting the other nodes. */
+static bool running_members_fit(struct dev *dev)
+{
+    for (unsigned i = 0; i < dev->count; i++) {
+        struct dev_node *node = &dev->nodes[i];
+        if (!node->joins && running_pid(node) != 0 && !node_await(dev, node)) {
+            return false;
         }
     }
     return true;

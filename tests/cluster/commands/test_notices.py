@@ -88,6 +88,22 @@ def case_dev_kills_a_stuck_node(tmp_path):
               done.stderr.count("node 1 did not stop in time, so it is killed") == 1, f"{done}")
 
 
+def case_dev_refuses_before_it_starts_a_node(tmp_path):
+    """Node 1 is down, and node 2 runs without the port that is asked for."""
+    with Cluster(1, ready=False) as cluster:
+        command = [cluster.program("tenure"), "cluster", "dev", "--dir", tmp_path / "dev"]
+        try:
+            subprocess.run([*command, "2"], capture_output=True, check=True)
+            first = int((tmp_path / "dev/1/pid").read_text())
+            os.kill(first, signal.SIGKILL)
+            wait_until(lambda: not name_of(first), "node 1 ends")
+            done = subprocess.run([*command, "2", "--api"], capture_output=True, text=True)
+            check(done.returncode == 3 and "use --stop first" in done.stderr, f"{done}")
+        finally:
+            done = subprocess.run([*command, "--stop"], capture_output=True, text=True, check=True)
+        check(done.stdout == "stopped 1 node\n", f"the refused command has started a node: {done}")
+
+
 def case_lost_lease_is_not_called_reestablished():
     """`elect` ends while it queues again, so its keeper's last token is that of the lost lease."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
