@@ -46,6 +46,16 @@ async def test_a_worker_that_leaves_its_block_keeps_the_sandboxes_for_the_other(
     assert not fleet.backend.instances and (await fleet.peer.count()).count == 0
 
 
+@pytest.mark.parametrize("stop", [None, True, False, "last"])
+async def test_the_last_does_not_count_what_it_has_stopped_for_another(world, fleet, caplog, stop):
+    last, leaving = [await fleet.pool(**DEFAULTS) for _ in range(2)]
+    await warm(last)
+    await warm(leaving)
+    assert await leaving.shutdown() == 0
+    assert await last.shutdown(stop=stop) == 0
+    assert not fleet.backend.instances and "for adoption" not in caplog.text
+
+
 async def test_a_slow_node_does_not_use_up_the_other_workers_time_to_answer(world, fleet):
     leaving, _ = await gateways(fleet, 2, **DEFAULTS)
     world.node.fault = lambda method: 2000 if world.ms < 1000 else None
