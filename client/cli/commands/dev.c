@@ -270,13 +270,15 @@ static bool warn_of_stopped_members(struct dev *dev)
     return true;
 }
 
-/* Returns false, with an error, if a member that runs already does not answer, or lacks a port that
- * is asked for. Checking that first keeps a refused command from starting the other nodes. */
+/* Returns false, with an error, if a member that answers already lacks a port that is asked for.
+ * Checking that first keeps a refused command from starting the other nodes. */
 static bool running_members_fit(struct dev *dev)
 {
     for (unsigned i = 0; i < dev->count; i++) {
         struct dev_node *node = &dev->nodes[i];
-        if (!node->joins && running_pid(node) != 0 && !node_await(dev, node)) {
+        char address[TEXT_LEN_MAX];
+        bool answers = running_pid(node) != 0 && status_field(node, "address", address);
+        if (answers && !node_await(dev, node)) {
             return false;
         }
     }

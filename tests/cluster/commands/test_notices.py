@@ -104,6 +104,29 @@ def case_dev_refuses_before_it_starts_a_node(tmp_path):
         check(done.stdout == "stopped 1 node\n", f"the refused command has started a node: {done}")
 
 
+@pytest.mark.silence
+def case_dev_restarts_a_node_beside_a_paused_one(tmp_path):
+    def pid_of(number):
+        return int((tmp_path / f"dev/{number}/pid").read_text() or 0)
+
+    with Cluster(1, ready=False) as cluster:
+        command = [cluster.program("tenure"), "cluster", "dev", "--dir", tmp_path / "dev"]
+        try:
+            subprocess.run([*command, "2"], capture_output=True, check=True)
+            killed, paused = pid_of(1), pid_of(2)
+            os.kill(killed, signal.SIGKILL)
+            wait_until(lambda: not name_of(killed), "node 1 ends")
+            os.kill(paused, signal.SIGSTOP)
+            with subprocess.Popen([*command, "2"], stdout=subprocess.DEVNULL) as again:
+                try:
+                    wait_until(lambda: pid_of(1) != killed, "node 1 is started again")
+                finally:
+                    os.kill(paused, signal.SIGCONT)
+            check(again.returncode == 0, f"exit {again.returncode}")
+        finally:
+            subprocess.run([*command, "--stop"], capture_output=True, check=True)
+
+
 def case_lost_lease_is_not_called_reestablished():
     """`elect` ends while it queues again, so its keeper's last token is that of the lost lease."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
