@@ -122,7 +122,7 @@ def all_steps(seed: int) -> list[Step]:
              f"tests/strict tests/pool -k provisioner --rounds long --deerflow={checkout}",
              (deerflow,), debug),
         Step("bench/bounds", 20, "tests/bench/run bounds", (root, engine), debug),
-        Step("bench/crowds", 15, "tests/bench/run crowds", (root,)),
+        Step("bench/crowds", 20, "tests/bench/run crowds", (root,)),
         Step("bench/page", 35, "tests/bench/run $TENURE_PEERS", (root,)),
         Step("bench/outlast", 7,
              "tests/bench/run outlast $TENURE_PEERS && tests/bench/run outlast --page", (root,)),

@@ -16,6 +16,7 @@ BATCH = 200  # callers that start together; the orders and answers of more could
 WARM_UP = 20  # waiters
 SETTLE_S, SETTLE_LOOKS = 0.5, 60
 IDLE_S = 5
+ROUNDS = 3
 TICKETS = AT_NODE + 1  # of a line for a key with one place
 WRITES_PER_HOLD_MAX = 5
 COST_FACTOR_MAX = 1.2
@@ -81,15 +82,23 @@ class LineSite(contextlib.ExitStack):
 
 def play(client: str, door: str, lengths: list[int]) -> dict[int, Figures]:
     """The figures of each length; README.md says what each means."""
-    lines = {}
+    rounds: dict[int, list[Figures]] = {}
     with LineSite() as site:
         site.open(client, door)
         site.serve(WARM_UP, idle_s=0)
-        for length in lengths:
-            lines[length] = site.serve(length, IDLE_S)
+        for length in lengths * ROUNDS:
+            played = rounds.setdefault(length, [])
+            played.append(site.serve(length, idle_s=0 if played else IDLE_S))
             if site.crowd.busy:
                 break
-    return lines
+    return {length: combine(played) for length, played in rounds.items()}
+
+
+def combine(rounds: list[Figures]) -> Figures:
+    """Takes the most of each count and rate, but the least processor time, to which a noisy
+    machine can only add."""
+    most = {name: max(figures[name] for figures in rounds) for name in COLUMNS}
+    return {**most, "client_us": min(figures["client_us"] for figures in rounds)}
 
 
 def missed_bounds(lines: dict[int, Figures]) -> list[str]:

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include "client/tenure.h"
@@ -12,6 +13,10 @@
 #define KEPT_TTL_MS   30000u
 #define CALLER_TTL_MS 10000u
 #define PAUSE_MS      100
+/* PR_FUTEX_HASH and PR_FUTEX_HASH_SET_SLOTS, which older headers lack. README.md says why. */
+#define FUTEX_HASH      78
+#define FUTEX_SET_SLOTS 1ul
+#define FUTEX_SLOTS     16384ul
 
 struct caller {
     struct tenure_client *client;
@@ -86,6 +91,7 @@ static void start_caller(struct tenure_client *client, const char *order)
 int main(int argc, char **argv)
 {
     require(argc == 2);
+    (void)prctl(FUTEX_HASH, FUTEX_SET_SLOTS, FUTEX_SLOTS, 0ul, 0ul);
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     struct tenure_client *client = NULL;
     struct tenure_keeper *keeper = NULL;

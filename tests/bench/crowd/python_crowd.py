@@ -3,6 +3,7 @@
 README.md has their protocol.
 """
 import asyncio
+import ctypes
 import os
 import sys
 import threading
@@ -10,6 +11,7 @@ import time
 
 KEPT_TTL_MS, CALLER_TTL_MS = 30_000, 10_000
 PAUSE_S = 0.1
+PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS, FUTEX_SLOTS = 78, 1, 16384  # README.md says why
 
 
 def say(*words):
@@ -126,5 +128,6 @@ class Tasks:
 
 
 if __name__ == "__main__":
+    ctypes.CDLL(None).prctl(PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS, FUTEX_SLOTS, 0, 0)
     {"threads": Threads, "asyncio": Tasks, "redis": RedisThreads}[sys.argv[1]](sys.argv[2]).obey()
     os._exit(0)  # threads may still wait
