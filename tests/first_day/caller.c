@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
+#include <sys/resource.h>
 
 #include "client/tenure.h"
 
@@ -25,15 +25,17 @@ int main(int argc, char **argv)
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     bool has_failed = tenure_client_create(&options, &client, &failure) != TENURE_ERROR_NONE;
+    struct rlimit files;
+    (void)getrlimit(RLIMIT_NOFILE, &files);
     const char *fill = getenv("FILL_FILES");
     if (!has_failed && fill != NULL && fill[0] != '\0') {
         if (strcmp(fill, "after a try") == 0) {
             (void)tenure_acquire(client, &ask, &reply, NULL);
         }
-        while (dup(STDERR_FILENO) >= 0) {
-        }
+        (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, files.rlim_max});
     }
     has_failed = has_failed || tenure_acquire(client, &ask, &reply, &failure) != TENURE_ERROR_NONE;
+    (void)setrlimit(RLIMIT_NOFILE, &files); /* The leak sanitizer opens files at the exit. */
     if (has_failed) {
         fprintf(stderr, "%s: %s\n", tenure_error_name(failure.error), failure.message);
     }

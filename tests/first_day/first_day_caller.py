@@ -3,6 +3,7 @@
 import contextlib
 import ctypes
 import os
+import resource
 import sys
 
 import tenure
@@ -12,9 +13,8 @@ try:
         if os.environ.get("FILL_FILES") == "after a try":
             with contextlib.suppress(tenure.TenureError):
                 client.hello(deadline_ms=500)
-        with contextlib.suppress(OSError):
-            while os.environ.get("FILL_FILES"):
-                os.dup(2)
+        if os.environ.get("FILL_FILES"):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
         with client.lock("python", ttl_ms=int(sys.argv[2])):
             ctypes.PyDLL(None).usleep(200_000)  # Work that keeps the GIL also delays renewals.
 except tenure.TenureError as error:

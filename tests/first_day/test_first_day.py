@@ -45,7 +45,8 @@ CLIENTS = {
 }
 
 # Settings that work. A mistake replaces some. The names in braces are those of `stage`.
-# With "fill_files", a caller uses up its descriptors "at once", or "after a try".
+# With "fill_files", a caller lowers its limit of descriptors to the three standard ones, "at once"
+# or "after a try". Opening all that are left would not do: a dial that is under way frees its own.
 RIGHT = {"socket": "tenure://{api}?token_file={token}", "url": "https://{http}", "ca": "",
          "token": "{folder}/app.token", "namespace": "jobs", "ttl": "30s", "ttl_ms": "30000",
          "fill_files": ""}
@@ -278,8 +279,6 @@ def play(client, settings, places):
     if client == "node" and places["public_http"] in values["url"]:
         prefix = ["nsenter", f"--target={places['public_pid']}", "--user", "--net",
                   "--preserve-credentials"]
-    if values["fill_files"]:
-        prefix = ["prlimit", "--nofile=256"]
     done = subprocess.run([*prefix, *(word.format(**values) for word in CLIENTS[client])],
                           env={**environment(values["socket"]), "FILL_FILES": values["fill_files"]},
                           cwd=places["folder"], text=True, capture_output=True, timeout=HANG_S,

@@ -32,8 +32,8 @@ func main() {
 	}
 	if os.Getenv("FILL_FILES") != "" {
 		time.Sleep(time.Millisecond) // The runtime opens its own descriptors for the first timer.
-		for err == nil {
-			_, err = syscall.Dup(2)
+		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 3, Max: 3}); err != nil {
+			log.Fatal(err)
 		}
 	}
 	lock, err := client.TryLock(context.Background(), "go", tenure.Options{TTL: ttl})
