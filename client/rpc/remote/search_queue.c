@@ -65,6 +65,7 @@ static void note_given(struct search_queue *queue, enum search_lane taker, uint6
 static struct search_waiter *waiter_of(struct list *link);
 static void end_wait(struct search_queue *queue, struct search_waiter *waiter,
                      enum search_waiter_state state);
+static void dequeue(struct search_queue *queue, struct search_waiter *waiter);
 static void wake(struct search_waiter *waiter);
 static bool sleep_until(struct search_waiter *waiter, uint64_t until_ns, const int interrupt_fds[2],
                         uint64_t look_ns);
@@ -89,6 +90,7 @@ void search_queue_join(struct search_queue *queue, struct search_waiter *waiter,
     list_init(&waiter->link);
     list_prepend(before, &waiter->link);
     queue->waiting_count++;
+    queue->silent_count += waiter->silent_epoch != 0 ? 1 : 0;
     CHECK(sem_init(&waiter->bell, 0, 0) == 0);
     waiter->state = SEARCH_WAITER_WAITING;
     waiter->state_ns = now_ns;
@@ -125,8 +127,7 @@ enum search_waiter_state search_queue_await(struct search_queue *queue,
 void search_queue_leave(struct search_queue *queue, struct search_waiter *waiter, uint64_t now_ns)
 {
     if (waiter->state == SEARCH_WAITER_WAITING) {
-        list_remove(&waiter->link);
-        queue->waiting_count--;
+        dequeue(queue, waiter);
     } else if (waiter->state == SEARCH_WAITER_SEARCHING) {
         CHECK(queue->lanes[waiter->rank.lane].running > 0);
         queue->lanes[waiter->rank.lane].running--;
@@ -181,6 +182,9 @@ void search_queue_note_found(struct search_queue *queue, const struct search_fin
         struct list *after = NULL;
         LIST_FOR_EACH(link, after, &lane->waiting)
         {
+            if (queue->silent_count == 0) {
+                break; /* a crowd makes many finds, which must not each visit every thread */
+            }
             struct search_waiter *waiter = waiter_of(link);
             if (waiter->silent_epoch != 0 && waiter->silent_epoch != find->epoch) {
                 waiter->status = STATUS_OK;
@@ -321,10 +325,16 @@ static struct search_waiter *waiter_of(struct list *link)
 static void end_wait(struct search_queue *queue, struct search_waiter *waiter,
                      enum search_waiter_state state)
 {
-    list_remove(&waiter->link);
-    queue->waiting_count--;
+    dequeue(queue, waiter);
     waiter->state = state;
     wake(waiter);
+}
+
+static void dequeue(struct search_queue *queue, struct search_waiter *waiter)
+{
+    list_remove(&waiter->link);
+    queue->waiting_count--;
+    queue->silent_count -= waiter->silent_epoch != 0 ? 1 : 0;
 }
 
 static void wake(struct search_waiter *waiter)

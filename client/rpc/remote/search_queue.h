@@ -75,6 +75,7 @@ struct search_queue {
         uint64_t supplied_ns;  /* until when it can expect more idle connections */
     } lanes[SEARCH_LANE_COUNT];
     unsigned waiting_count; /* of all lanes */
+    unsigned silent_count;  /* those of them with a silent connection to replace */
     uint64_t found_ns;      /* when a search last found a node with a leader */
     unsigned conn_count;    /* the client's connections then; 0 if that node has failed since */
     uint64_t round_trip_ns; /* to that node */

@@ -270,11 +270,28 @@ UNIT_WITH(test_search_queue__idle_connections_put_off_nobody_who_cannot_use_them
 UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up, NULL)
 {
     join_crowd(SEARCH_LANE_WAIT);
-    crowd[20].silent_epoch = 1;
-    crowd[21].silent_epoch = 2; /* the client has not left this one's node */
+    struct search_waiter silent = {.rank = {SEARCH_LANE_WAIT, 20}, .silent_epoch = 1};
+    struct search_waiter not_left = {.rank = silent.rank, .silent_epoch = 2}; /* the same node */
+    search_queue_join(&queue, &silent, now_ns);
+    search_queue_join(&queue, &not_left, now_ns);
     find(NEAR_NS, 1);
-    assert_true(crowd[20].state == SEARCH_WAITER_ANSWERED && crowd[20].status == STATUS_OK);
-    assert_int_equal(count_in(SEARCH_WAITER_ANSWERED), 1);
+    assert_true(silent.state == SEARCH_WAITER_ANSWERED && silent.status == STATUS_OK);
+    assert_int_equal(not_left.state, SEARCH_WAITER_WAITING);
+    assert_int_equal(count_in(SEARCH_WAITER_ANSWERED), 0);
+}
+
+/* Finds grow with the crowd, so visiting each thread would cost the square of its size. */
+UNIT_WITH(test_search_queue__a_find_does_not_visit_the_crowd, set_up, NULL)
+{
+    join_crowd(SEARCH_LANE_WAIT);
+    struct search_waiter silent = {.rank.lane = SEARCH_LANE_WAIT, .silent_epoch = 1};
+    search_queue_join(&queue, &silent, now_ns);
+    search_queue_leave(&queue, &silent, now_ns);
+    search_queue_join(&queue, &silent, now_ns);
+    find(NEAR_NS, 1);
+    crowd[CROWD / 2].link.next = NULL; /* a walk would crash here */
+    find(NEAR_NS, 1);
+    assert_int_equal(count_in(SEARCH_WAITER_WAITING), CROWD - AT_ONCE);
 }
 
 UNIT_WITH(test_search_queue__a_refusal_counts_for_those_who_came_before_it, set_up, NULL)
