@@ -50,8 +50,8 @@ def test_only_a_later_group_overtakes():
 @pytest.mark.pure
 @pytest.mark.quick
 def test_a_longer_line_may_cost_a_fifth_more_for_each_hold_but_write_no_more():
-    short = {"unserved": 0, "errors": 0, "writes_per_hold": 4, "client_us": 100, "idle_writes": 17}
-    long = {**short, "writes_per_hold": 5, "client_us": 120, "idle_writes": 34}
+    short = {"unserved": 0, "errors": 0, "writes_per_hold": 4, "client_cost": 1, "idle_writes": 17}
+    long = {**short, "writes_per_hold": 5, "client_cost": 1.2, "idle_writes": 34}
     assert missed_bounds({200: short, 2000: long}) == []
     for name in long:
         (text,) = missed_bounds({200: short, 2000: {**long, name: long[name] + 1}})
