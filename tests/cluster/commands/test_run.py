@@ -455,6 +455,16 @@ def case_run_workers():
         run.process.terminate()
         assert run.code() == 143
         assert "torn down" in run.out.read_text() and all(map(is_gone, pids))
+        assert "that it left" not in run.log()
+
+
+def case_run_background_job():
+    """If nobody has asked for a stop, `run` says that it ends a job, and how to keep it."""
+    with stopped_node() as node:
+        run = Run(node, shell("sleep 1000 & echo started $!"))
+        pids = run.prints("started")
+        assert run.code() == 0
+        assert "setsid" in run.log() and all(map(is_gone, pids))
 
 
 @pytest.mark.quick
