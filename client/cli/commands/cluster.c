@@ -161,7 +161,7 @@ enum exit_code command_cluster_remove(struct cli *cli)
     enum exit_code code = reconfigure(cli, tenure_cluster_remove, 1, 1);
     if (code == EXIT_CODE_DONE && !cli->options.dry_run && !cli->options.json) {
         (void)fflush(stdout);
-        fputs("Its keys stay valid until `tenure cluster rotate-authority --new-root`: see "
+        fputs("Its TLS keys stay valid until `tenure cluster rotate-authority --new-root`: see "
               "security.md, Shut a node out.\n",
               stderr);
     }
