@@ -18,7 +18,7 @@ from tenure.testing import RealNode
 PAGES = ("docs/python.md", "docs/python-api.md", "docs/sandbox-pool.md", "docs/pool-reference.md",
          "client/python/README.md", "client/python/examples/README.md")
 EXAMPLE = re.compile(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", re.DOTALL)
-DRIVEN = ("# worker.py", "# service.py", "# conftest.py")
+DRIVEN = ("# worker.py", "# service.py", "# conftest.py", "# test_report.py")
 OFFLINE = ("--quiet", "--no-index", "--no-build-isolation", "--no-deps", "--no-cache-dir")
 
 

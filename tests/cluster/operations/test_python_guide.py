@@ -107,8 +107,8 @@ def case_python_guide_election(client):
 def case_python_guide_conftest(client):
     """Clients that are created on import leave the cluster of TENURE_SOCKET alone."""
     pathlib.Path("test_jobs.py").write_text(MODULE_LEVEL_CLIENTS, "utf-8")
-    with python("-m", "pytest", "-q", "test_jobs.py") as process:
+    with python("-m", "pytest", "-q", "test_jobs.py", "test_report.py") as process:
         said = process.communicate()[0]
-    check("3 passed" in said, said)
+    check("4 passed" in said, said)
     leases = list(client.leases())
     check(not leases, f"the tests have left {leases} on the real cluster")
