@@ -45,14 +45,30 @@ class WithExit:
 
     def is_in_entry(self, offset: int) -> bool:
         """True if the instruction there makes or enters the context manager."""
-        first, last, line = *self._position[:2], self._positions[offset // _UNIT][0]
-        is_on_its_lines = (first or 0) <= (line or -1) <= (last or 0)
-        return is_on_its_lines and self._blocks_around(offset) == self._outer
+        if self._blocks_around(offset) != self._outer:
+            return False
+        first, last, column, _ = self._position
+        if (first or 0) <= self._line(offset) <= (last or 0):
+            return True
+        return column is None and self._leads_to_entry(offset)
 
     def is_in_body(self, offset: int) -> bool:
         """True if the instruction there lies in the block, at any depth."""
         own = [*self._outer, self._position]
         return self._blocks_around(offset)[: len(own)] == own
+
+    def _leads_to_entry(self, offset: int) -> bool:
+        """Under ``-X no_debug_ranges``, a position has only its first line. The later lines of a
+        header then show by running straight into the entry."""
+        for at in range(offset, len(self._bytes), _UNIT):
+            if self._line(at) < (self._position[0] or 0):
+                break
+            if dis.opname[self._bytes[at]] in _ENTRY:
+                return self._positions[at // _UNIT] == self._position
+        return False
+
+    def _line(self, offset: int) -> int:
+        return self._positions[offset // _UNIT][0] or -1
 
     def _blocks_around(self, offset: int) -> list[_Position]:
         """Follows an exception from that instruction outward. The outermost ``with`` is first."""
