@@ -25,7 +25,6 @@ WARM_BYTES = 1 << 30  # more than the threads of the longest line need
 TICKETS = AT_NODE + 1  # of a line for a key with one place
 WRITES_PER_HOLD_MAX = 5
 COST_FACTOR_MAX, TIME_FACTOR_MAX = 1.2, 2
-STEADY_LENGTH = 1000  # A shorter line is served too quickly for a bound as tight as the first.
 
 Figures = dict[str, float]
 
@@ -121,8 +120,7 @@ def missed_bounds(lines: dict[int, Figures]) -> list[str]:
               for length in lines}
     for shorter, length in itertools.pairwise(sorted(lines)):
         bounds[length]["client_us"] = TIME_FACTOR_MAX * lines[shorter]["client_us"]
-        if shorter >= STEADY_LENGTH:
-            bounds[length]["client_cost"] = COST_FACTOR_MAX * lines[shorter]["client_cost"]
+        bounds[length]["client_cost"] = COST_FACTOR_MAX * lines[shorter]["client_cost"]
     return [f"with {length} waiters, {name} is {lines[length][name]:.5g}, over {most:.5g}"
             for length in lines for name, most in bounds[length].items()
             if lines[length][name] > most]

@@ -53,9 +53,7 @@ def test_a_longer_line_may_cost_a_fifth_more_for_each_hold_but_write_no_more():
     short = {"unserved": 0, "errors": 0, "writes_per_hold": 4, "client_us": 100, "client_cost": 1,
              "idle_writes": 17}
     long = {**short, "writes_per_hold": 5, "client_us": 200, "client_cost": 1.2, "idle_writes": 34}
-    assert missed_bounds({2000: short, 10_000: long}) == []
+    assert missed_bounds({200: short, 2000: long}) == []
     for name in long:
-        (text,) = missed_bounds({2000: short, 10_000: {**long, name: long[name] + 1}})
-        assert text.startswith(f"with 10000 waiters, {name} is")
-    (text,) = missed_bounds({200: short, 2000: {**long, "client_us": 201, "client_cost": 2}})
-    assert text.startswith("with 2000 waiters, client_us is")
+        (text,) = missed_bounds({200: short, 2000: {**long, name: long[name] + 1}})
+        assert text.startswith(f"with 2000 waiters, {name} is")
