@@ -131,7 +131,7 @@ def is_running(pid):
     return False
 
 
-def command_line(bed, address):
+def command_line(bed, address, ttl_s=10):
     def launch(hold):
         words = {
             "lock": ["hold", hold.key],
@@ -141,8 +141,9 @@ def command_line(bed, address):
                       "--permit", f"all={hold.limit}"],
             "election": ["elect", hold.key, "--meta", hold.id],
         }[hold.kind]
-        return Process(bed, hold.id, [f"{bed.build}/tenure", *words, "--ttl", "10s", "--wait",
-                                      f"{hold.wait_ms}ms", "--socket", address, "--", *WORK], {})
+        return Process(bed, hold.id, [f"{bed.build}/tenure", *words, "--ttl", f"{ttl_s}s",
+                                      "--wait", f"{hold.wait_ms}ms", "--socket", address,
+                                      "--", *WORK], {})
     return Program("cli", KINDS[:5], launch)
 
 

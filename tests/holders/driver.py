@@ -15,7 +15,7 @@ import time
 
 import tenure
 
-TTL_MS = 10_000
+TTL_MS = int(os.environ.get("DRIVER_TTL_S", "10")) * 1000
 HASTY_MS = 100  # the deadline of a release that is to time out unsent
 
 

@@ -12,7 +12,7 @@ from harness import Node, check, leave_out, wait_until
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../holders"))
 from clients import HERE, Driver, Process, Program, command_line, go_program  # noqa: E402 the path
 from holders_bed import HANG_S, ROOT  # noqa: E402 the path comes first
-from holders_trial import TTL_S, Hold, Queue  # noqa: E402 the path comes first
+from holders_trial import Hold, Queue  # noqa: E402 the path comes first
 
 HOLDS_EACH = 6  # of each client at the sockets, and again at the network port
 WAVE = 40  # the clients of a crowd that connect together
@@ -21,13 +21,13 @@ WAVE = 40  # the clients of a crowd that connect together
 class MixedHolders(contextlib.ExitStack):
     """The holders, and the bed of their processes. They run on a network's last host."""
 
-    def start(self, nodes: list[Node], crowd: int, with_cli: bool = True) -> None:
+    def start(self, nodes: list[Node], crowd: int, ttl_s: int) -> None:
         """Takes locks at these nodes' sockets, and at the cluster's network ports if it has any.
         There, `crowd` more Go clients take one each."""
         cluster = nodes[0].cluster
         network = cluster.network
         self.folder, self.build = cluster.folder, cluster.build
-        self.with_cli = with_cli
+        self.ttl_s = ttl_s
         self.client_prefix = network.on(network.count - 1) if network else []
         self.clients: list[Driver | Program] = []
         self.holds: list[Hold] = []
@@ -41,24 +41,24 @@ class MixedHolders(contextlib.ExitStack):
         for _ in range(crowd // WAVE):
             self.hold(self.clients[-1:] * WAVE, spread_s=0.2)
         self.hold([client for turn in range(HOLDS_EACH)
-                   for client in sockets[turn % len(nodes)] + port], spread_s=TTL_S / 3)
+                   for client in sockets[turn % len(nodes)] + port], spread_s=ttl_s / 3)
 
     def clients_at(self, place: str, address: str) -> Iterator[Driver | Program]:
-        if self.with_cli:
-            program = command_line(self, address)
-            program.name = f"cli-{place}"
-            yield program
+        program = command_line(self, address, self.ttl_s)
+        program.name = f"cli-{place}"
+        yield program
         name = f"python-{place}"
         command = [sys.executable, f"{HERE}/driver.py", "blocking", address]
-        yield Driver(name, (), Process(self, name, command,
-                                       {"PYTHONPATH": f"{ROOT}/client/python"}))
+        environment = {"PYTHONPATH": f"{ROOT}/client/python", "DRIVER_TTL_S": str(self.ttl_s)}
+        yield Driver(name, (), Process(self, name, command, environment))
         try:
             yield self.go_client(f"go-{place}", address)
         except Unusable as reason:
             leave_out("the Go client", reason)
 
     def go_client(self, name: str, address: str) -> Driver:
-        command = [go_program(f"{HERE}/go_driver", ".", "driver"), "-apart", address]
+        command = [go_program(f"{HERE}/go_driver", ".", "driver"), "-apart",
+                   "-ttl", f"{self.ttl_s}s", address]
         return Driver(name, (), Process(self, name, command, {}))
 
     def hold(self, clients: list[Driver | Program], spread_s: float) -> None:

@@ -17,6 +17,7 @@ import (
 
 var (
 	apart = flag.Bool("apart", false, "each hold has its own client, as if it were a process")
+	ttl   = flag.Duration("ttl", 10*time.Second, "the TTL of each lease")
 	mu    sync.Mutex // makes each line true when it is printed
 	locks = map[string]*tenure.Lock{}
 )
@@ -32,7 +33,7 @@ func newClient() *tenure.Client {
 func hold(client *tenure.Client, id, kind, key string, limit int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
-	o := tenure.Options{TTL: 10 * time.Second}
+	o := tenure.Options{TTL: *ttl}
 	var lock *tenure.Lock
 	var err error
 	switch kind {
