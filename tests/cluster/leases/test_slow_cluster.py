@@ -258,8 +258,8 @@ def case_sudden_distance_short_ttl():
         lost = holders.lost()
         network.heal()
     if lost:
-        pytest.xfail(f"{len(lost)} holders lost their locks: TCP's bursts, and the moves and "
-                     "elections that they cause, delay a renewal too long for a TTL of 10 s")
+        pytest.xfail("TCP's bursts, and the moves and elections that they cause, can delay a "
+                     f"renewal too long for a TTL of 10 s; {len(lost)} lost: {lost[:3]}")
 
 
 def case_sudden_distance_failover():
