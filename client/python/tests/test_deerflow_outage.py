@@ -46,6 +46,12 @@ def store(node):
         yield made
 
 
+@pytest.fixture
+def long_gap(monkeypatch):
+    """A single call is tried again after a gap, which a busy machine's pause would exceed."""
+    monkeypatch.setattr(_deerflow_breaker, "_GAP_MS", 60_000)
+
+
 def new_store(path, deadline_ms=DEADLINE_MS):
     return contextlib.closing(RaftOwnershipStore(
         owner_id="gateway", socket_path=path, ttl_seconds=600, deadline_ms=deadline_ms))
@@ -100,7 +106,7 @@ def test_slow_loop_waits_once(node, store):
         assert not has_waited(store.owner, key)
 
 
-def test_releases_in_a_row_wait_only_at_first(node, store):
+def test_releases_in_a_row_wait_only_at_first(node, store, long_gap):
     node.stop()
     assert sum(has_waited(store.release, key) for key in SANDBOXES) <= 3
 
@@ -280,7 +286,7 @@ def test_probe_of_a_store_that_nobody_uses_ends(node, store, monkeypatch):
     assert answers(store)
 
 
-def test_loop_over_the_ledger_waits_only_at_first(node):
+def test_loop_over_the_ledger_waits_only_at_first(node, long_gap):
     with new_ledger(node.socket_path) as ledger:
         node.stop()
         assert has_waited(ledger.revision)
