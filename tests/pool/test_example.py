@@ -95,11 +95,17 @@ def case_example():
         check_apart(bobs, container)
         first.terminate()
         check(first.wait(60) == 0, "the gateway fails on SIGTERM")
-        check(engine.containers() == [container], "a shutdown must stop its own containers only")
+        check(get(second_port, "/bob/chat")[1] == bobs, "a shutdown did not hand its sandbox over")
         second.kill()
-        start(100)
-        wait_until(lambda: not engine.containers(), "the orphan is reaped", 60, 0.3)
-    return "shared, kept apart, shut down, adopted and reaped"
+        reaper, _ = start(100)
+        wait_until(lambda: not engine.containers(), "the orphans are reaped", 60, 0.3)
+        reaper.kill()
+        last, last_port = start(600_000)
+        check(get(last_port, "/carol/chat")[0] == 200, "the last gateway does not serve")
+        last.terminate()
+        check(last.wait(60) == 0, "the last gateway fails on SIGTERM")
+        check(not engine.containers(), "the last gateway has left its container running")
+    return "shared, kept apart, handed over, adopted, reaped and shut down"
 
 
 @pytest.mark.engine
