@@ -94,9 +94,9 @@ NODISCARD bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
  * down. The client counts the TTL from when it sent the request plus this time. */
 uint64_t waiter_waited_ms(const struct waiter *waiter);
 
-/* Returns true if the request was refused at least once. If its current submission then fails
- * without being executed, the client gets that refusal instead of the error. */
-bool waiter_refused(const struct waiter *waiter);
+/* Returns true if the request was refused at least once, and its wait is over. Only then may a
+ * refusal be the answer, since it tells the client that the key could not be had in that time. */
+bool waiter_waited_in_vain(const struct waiter *waiter, uint64_t now_ns);
 
 /* Frees a waiter in any state. Call it when its request was answered or its connection is gone. */
 void waiters_remove(struct waiters *waiters, struct waiter *waiter);

@@ -170,6 +170,53 @@ UNIT_WITH(test_router__what_was_sent_in_vain_ends_with_the_wait, bed_set_up, bed
     assert_true(router_idle(bed->router));
 }
 
+/* Frees "k", and lets the leader refuse each further attempt of its waiter as BUSY for 2 s. */
+static void stay_busy(struct bed *bed)
+{
+    bed_release(bed, "k", "holder");
+    uint32_t next = bed->sending_count - 1;
+    for (unsigned ms = 0; ms < 2000; ms++) {
+        bed_run(bed, 1);
+        while (next < bed->sending_count) {
+            bed_refuse(bed, next++, STATUS_BUSY);
+        }
+    }
+}
+
+UNIT_WITH(test_router__a_wait_that_ends_at_a_busy_leader_was_refused, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 1500);
+    stay_busy(bed);
+    check_refused(bed, call);
+}
+
+/* A refusal would say that the key was held for the whole wait. */
+UNIT_WITH(test_router__a_wait_that_gives_way_to_renewals_fails, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 4000);
+    stay_busy(bed);
+    for (unsigned i = 0; i <= UNCONFIRMED_MAX; i++) {
+        uint32_t sent = bed->sending_count;
+        bed_renew(bed, "l", "x", 5000);
+        while (sent < bed->sending_count) {
+            bed_serve(bed, sent++);
+        }
+    }
+    assert_int_equal(bed->calls[call].replies, 1);
+    assert_int_equal(bed->calls[call].status, STATUS_BUSY);
+}
+
+UNIT_WITH(test_router__a_wait_whose_attempt_fails_reports_that, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = bed_await(bed, "k", "a", 4000);
+    bed_release(bed, "k", "holder");
+    bed_answer(bed, bed->sending_count - 1, OP_KIND_CLAIM, STATUS_VOID);
+    assert_int_equal(bed->calls[call].status, STATUS_VOID);
+}
+
 UNIT_WITH(test_router__who_is_gone_keeps_nobody_waiting, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);

@@ -252,8 +252,9 @@ UNIT(test_waiters__what_was_sent_is_waited_for)
     assert_ptr_equal(submitted(&bed), &sent);
     assert_ptr_equal(submitted(&bed), &unsent);
     waiter_sent(sent.waiter, T0 + 5 * MS);
-    assert_true(waiter_refused(unsent.waiter));
-    assert_false(waiter_refused(first.waiter));
+    assert_false(waiter_waited_in_vain(unsent.waiter, T0 + 1000 * MS - 1));
+    assert_true(waiter_waited_in_vain(unsent.waiter, T0 + 1000 * MS));
+    assert_false(waiter_waited_in_vain(first.waiter, T0 + 1000 * MS));
     assert_ptr_equal(ended(&bed, T0 + 1000 * MS), &unsent);
     assert_null(ended(&bed, T0 + 1000 * MS));
     /* Their next refusal is the last word. */
