@@ -191,7 +191,7 @@ UNIT_WITH(test_router__a_wait_that_ends_at_a_busy_leader_was_refused, bed_set_up
     check_refused(bed, call);
 }
 
-/* A refusal would say that the key was held for the whole wait. */
+/* A refusal would tell the caller that its wait is over. */
 UNIT_WITH(test_router__a_wait_that_gives_way_to_renewals_fails, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
