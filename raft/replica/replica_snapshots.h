@@ -9,7 +9,7 @@
  * leader would have compacted that away by then, and would start over, forever. So the leader
  * keeps it until the follower has caught up, has made no progress for RETENTION_STALL_NS, or
  * RETENTION_LEN_MAX bytes of log have been added since that snapshot, or until the log is exhausted
- * (log_limit.h).
+ * (log_limit.h). Beyond the log's limit, it is kept only for a follower whose lag shrinks.
  *
  * Driven by replica_turn.c and replica_links.c. */
 #ifndef RAFT_REPLICA_REPLICA_SNAPSHOTS_H_

@@ -87,7 +87,7 @@ static enum status write_keys(struct scene *scene, enum op_kind kind, unsigned k
     struct world_call call;
     enum status status = world_propose(&scene->world, scene->leader, &command, &call);
     do {
-        world_run(&scene->world, 5);
+        world_run(&scene->world, 1);
     } while (status == STATUS_OK && call.completions == 0);
     if (status == STATUS_OK) {
         assert_int_equal(call.status, STATUS_OK);
@@ -240,6 +240,32 @@ UNIT(test_replica__gives_up_a_slow_follower_that_stops_all_claims)
     scene.world.chunk_pause_ms = 0;
     world_run(&scene.world, 3000);
     assert_true(world_agrees(&scene.world));
+    world_deinit(&scene.world);
+}
+
+/* The follower makes progress, so each of the leader's snapshots frees some of the log. Renewals,
+ * which never wait, add more. */
+UNIT(test_replica__gives_up_a_follower_that_is_slower_than_renewals)
+{
+    const struct replica_memory small = {.log_len_max = 3 * MIB};
+    const struct fake_disk_timing slow = {.append_ns_min = 2800 * WORLD_MS,
+                                          .append_ns_max = 2800 * WORLD_MS,
+                                          .snapshot_ns_min = 10 * WORLD_MS,
+                                          .snapshot_ns_max = 10 * WORLD_MS,
+                                          .has_pool = true};
+    struct scene scene;
+    scene_init_behind(&scene);
+    struct replica *leader = replica_of(&scene, scene.leader);
+    replica_set_memory(leader, small);
+    replica_set_memory(replica_of(&scene, scene.follower), small);
+    fake_disk_set_timing(scene.world.nodes[scene.follower].disk, &slow);
+    world_cut(&scene.world, scene.follower, scene.leader, false);
+    for (unsigned i = 0; i < 16000; i++) {
+        assert_int_equal(write_keys(&scene, OP_KIND_RENEW, 4), STATUS_OK);
+    }
+    /* The leader waits some seconds, in which about 2.5 MiB are written. */
+    assert_in_range(scene.log_len_peaks[scene.leader], 3 * MIB, 6 * MIB);
+    assert_non_null(replica_problem(leader, REPLICA_PROBLEM_FOLLOWER_STRANDED));
     world_deinit(&scene.world);
 }
 
