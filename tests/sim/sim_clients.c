@@ -10,6 +10,7 @@
 #include "fsm/base/units.h"
 #include "tests/sim/sim_check.h"
 #include "tests/sim/sim_history.h"
+#include "tests/sim/sim_limits.h"
 #include "tests/sim/sim_queues.h"
 #include "tests/sim/sim_redis.h"
 #include "tests/sim/sim_remote.h"
@@ -537,7 +538,9 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     } else {
         learn_nothing(client, status_api_error(reply->status), true);
     }
-    client->served = client->served || reply->status == STATUS_OK;
+    bool is_full = reply->status == STATUS_LIMIT && sim_limits_is_near_budget(sim) &&
+                   (reply->method == PROTO_METHOD_TAKE || reply->method == PROTO_METHOD_CLAIM);
+    client->served = client->served || reply->status == STATUS_OK || is_full;
     client->call.ctx = read ? client : NULL;
     sim_at(client->node, sim->clock.now_ns + SOCKET_NS, deliver, client);
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
+#include "tests/sim/sim_limits.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_pauses.h"
 #include "tests/sim/sim_trust.h"
@@ -241,7 +242,8 @@ void sim_faults_look(struct sim *sim)
     }
     int leader = sim_leader(sim);
     uint64_t term = leader < 0 ? 0 : sim->nodes[leader].view.term;
-    if (term == 0 || term != sim->calm_term || !is_calm(sim) || sim_unequal_has_delays(sim)) {
+    if (sim_limits_have_delayed(sim) || term == 0 || term != sim->calm_term || !is_calm(sim) ||
+        sim_unequal_has_delays(sim)) {
         sim->disturbed_ns = sim->clock.now_ns;
         sim->calm_term = term;
     }

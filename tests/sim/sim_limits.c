@@ -15,11 +15,13 @@
 #define MEMORY_LEN_MIN (12u * 1024u)
 #define MEMORY_LEN_MAX (48u * 1024u)
 
-static uint64_t limits_seed; /* 0: nothing shrinks */
+static uint64_t limits_seed;        /* 0: nothing shrinks */
+static uint64_t resubmissions_seen; /* of all nodes */
 
 void sim_limits_begin(const struct sim *sim)
 {
     limits_seed = sim->config.small_limits ? sim->config.seed + 1 : 0;
+    resubmissions_seen = 0;
 }
 
 /* Half of the limits keep their value. If all were small, the first on a request's way would shield
@@ -57,6 +59,35 @@ void sim_limits_configure(struct op *op)
 bool sim_limits_has_budget(void)
 {
     return limit_of("memory", UINT32_MAX) != UINT32_MAX;
+}
+
+bool sim_limits_is_near_budget(const struct sim *sim)
+{
+    bool is_near = false;
+    for (unsigned i = 0; sim_limits_has_budget() && i < sim->config.nodes; i++) {
+        if (sim->nodes[i].dispatch != NULL) {
+            const struct memory_plan *plan = dispatch_memory(sim->nodes[i].dispatch);
+            is_near = is_near || plan->used_len > plan->budget_len / 4 * 3;
+        }
+    }
+    return is_near;
+}
+
+bool sim_limits_have_delayed(const struct sim *sim)
+{
+    if (!sim_limits_has_budget()) {
+        return false;
+    }
+    uint64_t before = resubmissions_seen;
+    resubmissions_seen = 0;
+    for (unsigned i = 0; i < sim->config.nodes; i++) {
+        if (sim->nodes[i].dispatch != NULL) {
+            struct dispatch_stats stats;
+            dispatch_stats(sim->nodes[i].dispatch, &stats);
+            resubmissions_seen += stats.resubmissions;
+        }
+    }
+    return resubmissions_seen != before && sim_limits_is_near_budget(sim);
 }
 
 void sim_limits_set_memory(struct sim_node *node)

@@ -20,6 +20,13 @@ void sim_limits_configure(struct op *op);
  * Tombstones may then be forgotten at any time. */
 bool sim_limits_has_budget(void);
 
+/* Returns true if the table takes over three quarters of some node's budget. */
+bool sim_limits_is_near_budget(const struct sim *sim);
+
+/* Returns true if the table is near the budget, and a node has sent a write again since the last
+ * call. A leader that is short of memory makes writes wait, so nothing need be prompt then. */
+bool sim_limits_have_delayed(const struct sim *sim);
+
 /* Gives a node that has just started its memory. Most nodes of a run have the same. */
 void sim_limits_set_memory(struct sim_node *node);
 
