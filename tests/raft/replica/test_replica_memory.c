@@ -243,6 +243,14 @@ UNIT(test_replica__gives_up_a_slow_follower_that_stops_all_claims)
     world_deinit(&scene.world);
 }
 
+/* Renews a few keys that many times, at about 0.85 MB a second. */
+static void renew_steadily(struct scene *scene, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        assert_int_equal(write_keys(scene, OP_KIND_RENEW, 4), STATUS_OK);
+    }
+}
+
 /* The follower makes progress, so each of the leader's snapshots frees some of the log. Renewals,
  * which never wait, add more. */
 UNIT(test_replica__gives_up_a_follower_that_is_slower_than_renewals)
@@ -260,12 +268,26 @@ UNIT(test_replica__gives_up_a_follower_that_is_slower_than_renewals)
     replica_set_memory(replica_of(&scene, scene.follower), small);
     fake_disk_set_timing(scene.world.nodes[scene.follower].disk, &slow);
     world_cut(&scene.world, scene.follower, scene.leader, false);
-    for (unsigned i = 0; i < 16000; i++) {
-        assert_int_equal(write_keys(&scene, OP_KIND_RENEW, 4), STATUS_OK);
-    }
+    renew_steadily(&scene, 16000);
     /* The leader waits some seconds, in which about 2.5 MiB are written. */
     assert_in_range(scene.log_len_peaks[scene.leader], 3 * MIB, 6 * MIB);
     assert_non_null(replica_problem(leader, REPLICA_PROBLEM_FOLLOWER_STRANDED));
+    world_deinit(&scene.world);
+}
+
+/* During the transfer its lag can only grow, which says nothing about its speed. */
+UNIT(test_replica__a_follower_is_not_too_slow_before_it_has_its_snapshot)
+{
+    struct scene scene;
+    scene_init_behind(&scene);
+    replica_set_memory(replica_of(&scene, scene.leader),
+                       (struct replica_memory){.log_len_max = 3 * MIB});
+    slow_down_snapshots(&scene, scene.leader, 2500);
+    renew_steadily(&scene, 4000);
+    scene.world.chunk_pause_ms = 550;
+    world_cut(&scene.world, scene.follower, scene.leader, false);
+    renew_steadily(&scene, 12000);
+    assert_int_equal(scene.world.nodes[scene.follower].installs, 1);
     world_deinit(&scene.world);
 }
 
