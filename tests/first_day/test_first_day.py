@@ -1,7 +1,7 @@
 """The mistakes of a first day with Tenure. Each client's error must name the cause and the cure.
 
 MISTAKES has a row for each mistake, and CLIENTS a column for each client. A row applies to every
-client, unless it says why it cannot. All cells run side by side, with the clients' own deadlines.
+client, unless it says why it cannot. The cells run side by side, with the clients' own deadlines.
 """
 import concurrent.futures
 import contextlib
@@ -29,6 +29,8 @@ from proxy import Proxy
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 HANG_S = 60
+# With many more, Node.js can spend its whole deadline waiting for a processor, and learn no cause.
+CELLS_AT_ONCE = 4 * len(os.sched_getaffinity(0))
 
 # Without these capabilities, a file's mode binds root too.
 UNPRIVILEGED = ["setpriv", "--bounding-set=-dac_override,-dac_read_search",
@@ -299,7 +301,7 @@ def case_first_day_mistakes():
             patterns = mistake.own.get(client, (mistake.cause, mistake.cure))
             if isinstance(patterns, tuple):
                 cells[name, client] = patterns
-    with stage() as places, concurrent.futures.ThreadPoolExecutor(32) as pool:
+    with stage() as places, concurrent.futures.ThreadPoolExecutor(CELLS_AT_ONCE) as pool:
         build_go(HERE / "go_caller", places["folder"] / "go_caller")
         for client in CLIENTS:
             code, said = play(client, {}, places)
