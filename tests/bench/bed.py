@@ -59,15 +59,13 @@ def build_programs(tools: Sequence[str], is_static: bool, setup: Sequence[str] =
 
 
 def build_release(commit, is_static):
-    """The same of that commit, with the tools that link its libraries. Releases before 0.5.0 had no
-    static programs. A folder that has a node stands for itself."""
+    """The same of that commit, with the tools that link its libraries. A folder that has a node
+    stands for itself."""
     if os.path.isfile(os.path.join(commit, "tenured")):
         return os.path.abspath(commit)
     source = release.unpack(commit)
-    is_static = is_static and os.path.exists(os.path.join(source, "scripts/release.py"))
     folder = os.path.join(os.path.dirname(source), "optimised")
-    linked = [f"bench_{name}" for name in ("keeper", "threads")
-              if os.path.exists(os.path.join(source, f"tests/bench/{name}.c"))]
+    linked = ["bench_keeper", "bench_threads"]
     run_steps(["cmake", "--preset", "release", "-S", source, "-B", folder],
               ["cmake", "--build", folder, "--target", *linked,
                *([] if is_static else ["tenured", "tenure"])])
@@ -227,13 +225,11 @@ class Cluster(Nodes):
         if done.returncode != 0:
             self.stop()
             raise SystemExit(f"bench: the cluster does not start: {done.stderr}")
-        file = pathlib.Path(folder, "1", "password")  # a release before 0.15.0 makes none
-        self.password = file.read_text("ascii").strip() if file.exists() else None
+        self.password = pathlib.Path(folder, "1", "password").read_text("ascii").strip()
 
     def redis_url(self, path):
         """That of the node with this socket, as the load generator takes it."""
-        login = f"{self.password}@" if self.password else ""
-        return f"redis://{login}{self.status(path)['redis_address']}"
+        return f"redis://{self.password}@{self.status(path)['redis_address']}"
 
     def stop(self):
         subprocess.run([self.tenure, "cluster", "dev", "--stop", "--dir", self.folder], check=False,

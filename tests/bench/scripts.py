@@ -30,7 +30,7 @@ def case_script_rate(trial):
 def logged_in(cluster):
     """A connection to the leader's Redis port."""
     wire = Wire(int(cluster.status(cluster.leader_socket())["redis_address"].rpartition(":")[2]))
-    check(not cluster.password or wire.ask("AUTH", cluster.password) == "OK", "no login")
+    check(wire.ask("AUTH", cluster.password) == "OK", "no login")
     return wire
 
 

@@ -68,8 +68,7 @@ def describe_class(path, cls, code):
 
 def record(docs):
     pages = ("python.md", "python-api.md", "sandbox-pool.md", "pool-reference.md", "deerflow.md")
-    text = "\n".join((docs / page).read_text(encoding="utf-8") for page in pages
-                     if (docs / page).exists())  # 0.14.0 has no pool-reference.md
+    text = "\n".join((docs / page).read_text(encoding="utf-8") for page in pages)
     code = "\n".join(re.findall(r"(?s:```.*?```)|`[^`]+`|(?m:^    .*)", text))
     for module in map(importlib.import_module, MODULES):
         for name in module.__all__:
