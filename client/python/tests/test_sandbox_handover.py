@@ -75,28 +75,19 @@ async def test_by_default_a_pool_of_another_backend_gets_no_sandboxes(world, fle
         assert not fleet.backend.instances
 
 
-async def test_by_default_a_pool_that_names_no_backend_gets_no_sandboxes(world, fleet):
-    [leaving] = await gateways(fleet, 1, **DEFAULTS)
-
-    async def answer():  # as a pool of 0.14.0 does
-        while await fleet.peer.claim("pool/old", ttl_ms=TTL_MS):
-            await asyncio.sleep(0.1)
-    asyncio.create_task(answer())
-    await world.at(1)
-    assert await leaving.shutdown() == 0 and not fleet.backend.instances
-
-
 @pytest.mark.parametrize("idle_ms", [0, 7000])
-@pytest.mark.parametrize("stop, word", [(None, b"last"), ("last", b"last"), (False, b"release")])
-async def test_a_pool_of_0_14_0_can_read_each_idle_record(world, fleet, idle_ms, stop, word):
-    """If it is the last pool, it must stop the sandbox. If it adopts it, it needs the idle time."""
+@pytest.mark.parametrize("stop, zero, word", [
+    (None, b"0", b"last"), ("last", b"", b"last"), (False, b"", b"release")])
+async def test_a_pool_of_0_15_0_can_read_each_idle_record(world, fleet, idle_ms, stop, zero, word):
+    """If it is the last pool, it must know the kind of exit. If it adopts, it needs the time."""
     leaving, _ = await fleet.pool(**DEFAULTS), await fleet.pool(**DEFAULTS)
     await warm(leaving)
     await world.at(world.ms + idle_ms)
     await leaving.shutdown(stop=stop)
     record = await fleet.peer.owner(f"idle/{ID}")
-    fields = re.fullmatch(rb"(\S+) (\d+) (last|release)", record.meta)  # as 0.14.0 reads it
-    assert fields and fields[3] == word and idle_ms <= int(fields[2]) < idle_ms + 1000
+    fields = re.fullmatch(rb"(\S+) (0?)(\d+) (last|release)", record.meta)  # as 0.15.0 reads it
+    assert fields and fields.group(2, 4) == (zero, word)
+    assert idle_ms <= int(fields[3]) < idle_ms + 1000
 
 
 @pytest.mark.parametrize("script_ms", [0, 100_000], ids=["unowned", "adopted"])
