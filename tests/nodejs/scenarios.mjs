@@ -410,12 +410,11 @@ await {
   },
 
   async variable() {
-    for (process.env.TENURE_NAMESPACE of ["", "default"]) connect();
+    for (process.env.TENURE_NAMESPACE of ["", "default"]) {
+      await connect().hold("report", () => {}, { waitMs: 0 });
+    }
     process.env.TENURE_NAMESPACE = "billing";
     await assert.rejects(connect().hold("report", () => {}, { waitMs: 0 }), busy);
-    await connect({ namespace: "default" }).hold("report", () => {});
-    process.env.TENURE_NAMESPACE_OPTION = "billing"; // as under `tenure hold --namespace`
-    assert.throws(connect, { name: "TypeError", message: /namespace to "billing".* to "default"/ });
     await connect({ namespace: "default" }).hold("report", () => {});
   },
 

@@ -433,21 +433,24 @@ UNIT(test_client__a_call_is_cancelled_while_it_is_sent)
     fake_folder_remove(folder);
 }
 
-UNIT(test_client__a_namespace_variable_demands_the_option)
+static void expect_namespace(const char *given, const char *expected)
 {
+    const struct tenure_options options = {.ns = given};
     struct tenure_client *client = NULL;
-    struct tenure_failure failure;
-    assert_int_equal(setenv("TENURE_NAMESPACE", "billing", 1), 0);
-    assert_int_equal(tenure_client_create(NULL, &client, &failure), TENURE_ERROR_INVALID);
-    assert_non_null(strstr(failure.message, "set the option ns"));
-    assert_non_null(strstr(failure.message, "where they are"));
-    const struct tenure_options options = {.ns = "default"};
     assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_string_equal(client->ns, expected);
     tenure_client_destroy(client);
-    assert_int_equal(setenv("TENURE_NAMESPACE", "default", 1), 0);
-    assert_int_equal(tenure_client_create(NULL, &client, NULL), TENURE_ERROR_NONE);
-    tenure_client_destroy(client);
+}
+
+UNIT(test_client__the_namespace_variable_is_obeyed_unless_a_namespace_is_given)
+{
+    assert_int_equal(setenv("TENURE_NAMESPACE", "billing", 1), 0);
+    expect_namespace(NULL, "billing");
+    expect_namespace("default", "default");
+    assert_int_equal(setenv("TENURE_NAMESPACE", "", 1), 0);
+    expect_namespace(NULL, "default");
     assert_int_equal(unsetenv("TENURE_NAMESPACE"), 0);
+    expect_namespace(NULL, "default");
 }
 
 UNIT(test_client__what_it_is_made_of_is_checked)
