@@ -82,7 +82,7 @@ spec:
                 - {name: tmp, mountPath: /tmp}
           containers:
             - name: keep # only a snapshot with the right checksum displaces an older one
-              image: tenure:0.15.0
+              image: tenure:0.16.0
               resources: # add limits if a quota requires them
                 requests: {cpu: 100m, memory: 128Mi}
               command:

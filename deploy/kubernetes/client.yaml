@@ -20,7 +20,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: application
-          image: tenure:0.15.0
+          image: tenure:0.16.0
           command: [tenure, hold, report, --ttl=10s, --, sleep, infinity]
           env:
             - name: TENURE_SOCKET

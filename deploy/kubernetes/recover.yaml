@@ -24,7 +24,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: recover
-          image: tenure:0.15.0
+          image: tenure:0.16.0
           resources: # add limits if a quota requires them
             requests: {cpu: 100m, memory: 128Mi}
           command: [tenure, cluster, recover, --data=/var/lib/tenure/node, --yes-i-know, --wait-for-holders=WAIT]

@@ -34,7 +34,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: restore
-          image: tenure:0.15.0
+          image: tenure:0.16.0
           resources: # add limits if a quota requires them
             requests: {cpu: 100m, memory: 128Mi}
           command:

@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: tenure
-          image: tenure:0.15.0
+          image: tenure:0.16.0
           restartPolicy: Always
           command:
             - tenured
@@ -60,7 +60,7 @@ spec:
             - {name: tenure-token, mountPath: /run/tenure-join, readOnly: true}
       containers:
         - name: application # yours, under any user: it needs only the socket's volume
-          image: tenure:0.15.0
+          image: tenure:0.16.0
           command: [tenure, hold, example, --owner=$(POD_NAME), --, sleep, infinity]
           env:
             - name: POD_NAME

@@ -71,7 +71,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: password # makes this pod's dashboard password unless there is one, and ends
-          image: tenure:0.15.0
+          image: tenure:0.16.0
           command: [tenure, cluster, secret, /var/lib/tenure/dashboard-password]
           resources:
             requests: {cpu: 100m, memory: 2Gi}
@@ -83,7 +83,7 @@ spec:
             - {name: data, mountPath: /var/lib/tenure}
       containers:
         - name: tenure
-          image: tenure:0.15.0
+          image: tenure:0.16.0
           # All options are in `command`, so that a patch can add more as `args`.
           command:
             - tenured

@@ -92,7 +92,7 @@ void world_start(struct world *world, uint32_t idx)
                    idx % 256);
     (void)snprintf(config.about.name, sizeof config.about.name, "gateway-%u", idx);
     (void)snprintf(config.about.version, sizeof config.about.version, "%s",
-                   member->is_too_old ? "0.13.0" : "0.14.0");
+                   member->is_too_old ? "0.14.0" : "0.15.0");
     member->swim = swim_create(&config, world->now_ns);
     for (uint32_t i = 0; i < world->count; i++) {
         struct member_about about = {0};

@@ -154,5 +154,5 @@ static void read_word(struct mp_reader *reader, size_t len_max, char *out_text)
 
 bool member_is_too_old(const struct member_about *about)
 {
-    return about->version[0] != '\0' && strverscmp(about->version, "0.14.0") < 0;
+    return about->version[0] != '\0' && strverscmp(about->version, "0.15.0") < 0;
 }

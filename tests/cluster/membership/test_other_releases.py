@@ -46,7 +46,7 @@ def case_old_node_is_refused():
         for node in cluster.nodes:
             wait_until(lambda: why in cluster.cli(node, "doctor")[1], f"doctor at {node.number}")
         for node in others:
-            check("0.13.0" in cluster.cli(node, "cluster", "members")[1], "no version is shown")
+            check("0.14.0" in cluster.cli(node, "cluster", "members")[1], "no version is shown")
             with node.api() as api:
                 outcome = api.retry(lambda: api.take("box", owner="a", ttl_ms=600_000))
                 check(outcome["outcome"] == "GRANTED", f"the majority does not serve: {outcome}")
