@@ -11,15 +11,9 @@
 #ifndef FSM_BASE_CHECK_H_
 #define FSM_BASE_CHECK_H_
 
-/* The source file's base name, if the compiler provides it, so that binaries contain no build
- * path. */
-#ifdef __FILE_NAME__
-#define CHECK_FILE __FILE_NAME__
-#else
-#define CHECK_FILE __FILE__
-#endif
+/* A place has only the source file's base name, so that binaries contain no build path. */
 #define CHECK_QUOTE(text) #text
-#define CHECK_PLACE(line) CHECK_FILE ":" CHECK_QUOTE(line)
+#define CHECK_PLACE(line) __FILE_NAME__ ":" CHECK_QUOTE(line)
 
 #define CHECK(condition)                                                                           \
     do {                                                                                           \

@@ -47,7 +47,7 @@ UNIT(test_check__writes_file_line_and_condition)
     (void)snprintf(expected, sizeof expected,
                    "tenure: CHECK failed at %s:%d: voter_count %% 2 == 1 "
                    "(this is a bug in Tenure; please report it)\n",
-                   CHECK_FILE, CHECK_LINE);
+                   __FILE_NAME__, CHECK_LINE);
     assert_string_equal(said, expected);
 }
 
