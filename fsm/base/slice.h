@@ -46,4 +46,10 @@ static inline bool slice_starts_with(struct slice a, struct slice prefix)
     return a.len >= prefix.len && (prefix.len == 0 || memcmp(a.base, prefix.base, prefix.len) == 0);
 }
 
+static inline bool slice_ends_with(struct slice a, struct slice suffix)
+{
+    return a.len >= suffix.len &&
+           (suffix.len == 0 || memcmp(a.base + a.len - suffix.len, suffix.base, suffix.len) == 0);
+}
+
 #endif

@@ -79,6 +79,19 @@ static int select_database(lua_State *lua, const struct resp_command *command)
     return 1;
 }
 
+/* DeerFlow keeps its count of E2B sandboxes in a hash. Its users see only a timeout, so this error,
+ * which DeerFlow logs, must name the cure. */
+static void refuse_command(struct job *job, const struct resp_command *command)
+{
+    if (command->count > 1 && slice_ends_with(command->args[1], slice_text(":e2b-capacity"))) {
+        job_refuse(job, "DeerFlow's E2B provider does not work at the Redis port: use Tenure's "
+                        "plugin in its place, as deerflow.md describes");
+    }
+    char name[RESP_NAME_LEN];
+    resp_refusals_name(command->args[0], name);
+    job_refuse(job, "'%s' is not offered to scripts, only commands on one string key", name);
+}
+
 static int redis_pcall(lua_State *lua)
 {
     struct job *job = job_of(lua);
@@ -95,9 +108,7 @@ static int redis_pcall(lua_State *lua)
     bool publishes = resp_is(command.args[0], "publish");
     const struct string_command *spec = string_command_find(command.args[0]);
     if (spec == NULL && !publishes) {
-        char name[RESP_NAME_LEN];
-        resp_refusals_name(command.args[0], name);
-        job_refuse(job, "'%s' is not offered to scripts, only commands on one string key", name);
+        refuse_command(job, &command);
     }
     struct slice key = {0};
     enum string_keys keys = !publishes           ? string_command_key(spec, &command, &key)

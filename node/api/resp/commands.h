@@ -75,6 +75,7 @@ struct resp_caller {
     bool authenticated;
     bool awaits_login; /* the last command did nothing, because log_in() returned BUSY */
     struct resp_transaction *transaction; /* borrowed from the connection's task */
+    bool is_redis_py;                     /* the client has given that name in CLIENT SETINFO */
     bool quit; /* the connection ends when its current command is answered */
     struct resp_sentinel sentinel;
 };

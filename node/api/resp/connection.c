@@ -173,6 +173,9 @@ void resp_client(struct resp_caller *caller, const struct slice *args, uint32_t 
         resp_put_error(writer,
                        "ERR Client names cannot contain spaces, newlines or special characters.");
     } else {
+        if (informs && resp_is(args[1], "lib-name")) {
+            caller->is_redis_py = slice_starts_with(args[2], slice_text("redis-py"));
+        }
         resp_put_status(writer, "OK");
     }
 }
@@ -188,11 +191,16 @@ void resp_config_get(struct resp_caller *caller, const struct slice *args, uint3
     }
 }
 
+/* Only redis-py gets advice with the error, since it never falls back to a single server. Other
+ * clients do, but only if the error is Redis's own, word for word. */
 void resp_cluster(struct resp_caller *caller, const struct slice *args, uint32_t count)
 {
     (void)args;
     (void)count;
-    resp_put_error(&caller->writer, "ERR This instance has cluster support disabled");
+    const char *advice = ": this is Tenure, so connect as to a single Redis. In DeerFlow, remove "
+                         "redis_mode: cluster and redis_cluster_nodes from sandbox.ownership";
+    resp_put_error(&caller->writer, "ERR This instance has cluster support disabled%s",
+                   caller->is_redis_py ? advice : "");
 }
 
 /* Programs send WAIT so that their lock survives a failover. Every write that was answered does, so

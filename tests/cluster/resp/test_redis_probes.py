@@ -17,6 +17,26 @@ def count_errors(node):
 
 
 @pytest.mark.quick
+def case_redis_advice_for_deerflow():
+    """Other libraries compare the error of CLUSTER with Redis's, to fall back to one server."""
+    disabled = "ERR This instance has cluster support disabled"
+    with redis_cluster(1) as cluster:
+        await_port(port := cluster.nodes[0].redis_port)
+        with Wire(port) as wire:
+            wire.ask("CLIENT", "SETINFO", "LIB-NAME", "go-redis(,go1.27)")
+            reply = wire.ask("CLUSTER", "SLOTS")
+            check(reply == disabled, f"another library gets {reply!r}")
+            wire.ask("CLIENT", "SETINFO", "LIB-NAME", "redis-py")
+            wire.ask("CLIENT", "SETINFO", "LIB-VER", "7.0.0")
+            reply = wire.ask("CLUSTER", "SLOTS")
+            check(reply.startswith(disabled) and "remove redis_mode: cluster" in reply,
+                  f"redis-py gets {reply!r}")
+            for key, advice in (("a:e2b-capacity", "Tenure's plugin"), ("a", "one string key")):
+                reply = wire.ask("EVAL", "return redis.call('HGET', KEYS[1], 'f')", 1, key)
+                check(is_error(reply, "INVALID") and advice in reply, f"{key} gets {reply!r}")
+
+
+@pytest.mark.quick
 def case_redis_probes():
     with redis_cluster(1) as cluster:
         await_port(port := (node := cluster.nodes[0]).redis_port)
