@@ -78,6 +78,11 @@ class Turn:
         return self
 
 
+def unwrap(result):
+    """A tool's output. Newer versions of DeerFlow put it into a JSON object."""
+    return json.loads(result)["content"] if result.startswith("{") else result
+
+
 class Model(Server):
     """OpenAI's chat completions."""
 
@@ -86,11 +91,17 @@ class Model(Server):
         users = json.dumps([message for message in messages if message["role"] == "user"])
         turn = _TURNS[re.findall(r"turn-[0-9a-f]{32}", users)[-1]]
         message = turn.next_message(
-            messages[-1]["content"] if messages[-1]["role"] == "tool" else None)
+            unwrap(messages[-1]["content"]) if messages[-1]["role"] == "tool" else None)
         choice = {"index": 0, "message": {"role": "assistant", **message},
                   "finish_reason": "tool_calls" if "tool_calls" in message else "stop"}
         return {"id": uuid.uuid4().hex, "object": "chat.completion", "created": 0,
                 "model": "mock", "choices": [choice]}
+
+
+def end_all_turns():
+    """The long turns of a failed test would keep their sandboxes through the next test."""
+    for turn in _TURNS.values():
+        turn.is_ending.set()
 
 
 def long_turns(gateways):

@@ -93,16 +93,17 @@ class Fleet(contextlib.ExitStack):
             folder = pathlib.Path(self.enter_context(temporary_folder()))
             self.way = kind(self, folder)
             self.provisioner = self.enter_context(Provisioner())
-            config = configuration(self.way, self.enter_context(Model()), sandbox or {
+            self.config = configuration(self.way, self.enter_context(Model()), sandbox or {
                 "provisioner_url": self.provisioner.url, "provisioner_api_key": "$GATEWAY_NAME"})
-            (folder / "config.yaml").write_text(yaml.safe_dump(config))
+            self.config_path = folder / "config.yaml"
+            self.configure()
             (folder / "extensions.json").write_text("{}")
             _, database = self.enter_context(postgresql())
             variables = {
                 **os.environ, "PATH": f"{os.environ['TENURE_BUILD']}:{os.environ['PATH']}",
                 "PYTHONPATH": f".:{HERE}:{os.environ['PYTHONPATH']}",
                 "DEER_FLOW_PROJECT_ROOT": CHECKOUT, "DEER_FLOW_HOME": folder / "home",
-                "DEER_FLOW_CONFIG_PATH": folder / "config.yaml",
+                "DEER_FLOW_CONFIG_PATH": self.config_path,
                 "DEER_FLOW_EXTENSIONS_CONFIG_PATH": folder / "extensions.json",
                 "DEER_FLOW_AUTH_DISABLED": "1", "AUTH_JWT_SECRET": os.urandom(32).hex(),
                 "DATABASE_URL": f"postgresql://postgres@/postgres?host={database}",
@@ -112,6 +113,12 @@ class Fleet(contextlib.ExitStack):
             for gateway in self.gateways:
                 self.callback(gateway.kill)
             undo.pop_all()
+
+    def configure(self, **sandbox):
+        """Writes config.yaml with these changes to its section `sandbox`. None omits a setting."""
+        sandbox = {name: value for name, value in (self.config["sandbox"] | sandbox).items()
+                   if value is not None}
+        self.config_path.write_text(yaml.safe_dump(self.config | {"sandbox": sandbox}))
 
     def start(self):
         """The first gateway migrates the database alone. Under `tenure run` none starts before
@@ -131,7 +138,7 @@ class Fleet(contextlib.ExitStack):
         for gateway in self.gateways:
             lines = [line[:300] for line in gateway.log_path.read_text().splitlines()
                      if re.search("sandbox|tenure|error", line, re.IGNORECASE)
-                     and not re.search("Found|reconciliation complete|list_running", line)]
+                     and not re.search("Found|reconciliation complete|list_running|Audit|Adding", line)]
             print(f"--- {gateway.name}", *lines[-60:], sep="\n")
 
     def wait_reaped(self, running=None):

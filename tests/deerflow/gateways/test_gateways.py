@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from chats import Turn, ended_turns, long_turns
+from chats import Turn, end_all_turns, ended_turns, long_turns
 from gateway_fleet import RENEWAL_S, TTL_S, Fleet
 from ways import NetworkPort, Plugin, Redis, RedisPort, Replicas
 
@@ -25,6 +25,7 @@ def started(request):
 def fleet(started):
     yield started
     started.print_logs()
+    end_all_turns()
     for gateway in started.gateways:
         if gateway.process.poll() is not None:
             gateway.start().wait_healthy()
@@ -39,8 +40,9 @@ def test_killed_leader(fleet):
     turns = dict(zip(fleet.gateways, long_turns(fleet.gateways)))
     warm = ended_turns(fleet.gateways)
     turns.pop(fleet.way.kill_leader(fleet.gateways), None)
-    for old, gateway in zip(warm, reversed(turns)):
-        assert Turn(gateway, old.thread).served().sandbox == old.sandbox
+    returns = {old: Turn(gateway, old.thread) for old, gateway in zip(warm, reversed(turns))}
+    for old, new in returns.items():
+        assert new.served().sandbox == old.sandbox
     for turn in turns.values():
         turn.served()
     fleet.wait_reaped()

@@ -2,13 +2,14 @@
 
 `-s` shows the figures.
 """
+import atexit
 import contextlib
-import importlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
+from deerflow.community.aio_sandbox import aio_sandbox_provider as aio
 from deerflow.config.sandbox_config import SandboxConfig, SandboxOwnershipConfig
 
 import tenure.deerflow
@@ -16,26 +17,37 @@ from chats import Turn
 from distant_clusters import DelayingProxy
 from gateway_fleet import Fleet
 from harness import Cluster, wait_until
+from manual_pages import temporary_folder
 from redis_port import Wire
 from stand_ins import Provisioner
 from ways import NetworkPort, Plugin, RedisPort, is_serving
 
 SANDBOXES = 50
 LIMIT_S = 10  # Two waits of the plugin are longer.
+
+
+def shut_down(provider):
+    """DeerFlow raises at the end if sandboxes are left, as it does with a dead Redis."""
+    try:
+        provider.shutdown()
+    except RuntimeError as error:
+        assert "during AIO shutdown" in str(error)
+
+
 LOOPS = {
     "reconcile": lambda provider: provider._reconcile_orphans(),
     "renew": lambda provider: provider._renew_owned_leases(),
     "reap": lambda provider: provider._cleanup_idle_sandboxes(0.001),
     "evict": lambda provider: provider._evict_oldest_warm(),
-    "shut_down": lambda provider: provider.shutdown(),
+    "shut_down": shut_down,
 }
 
 
 @contextlib.contextmanager
 def provider_with_sandboxes(url, monkeypatch):
     """DeerFlow's provider alone, so that a test can run one loop. Half its sandboxes are warm."""
-    aio = importlib.import_module("deerflow.community.aio_sandbox.aio_sandbox_provider")
-    with Provisioner() as provisioner:
+    with Provisioner() as provisioner, temporary_folder() as home:
+        monkeypatch.setenv("DEER_FLOW_HOME", home)
         ownership = SandboxOwnershipConfig(type="redis", redis_url=url,
                                            renewal_interval_seconds=600)
         sandbox = SandboxConfig(use="deerflow.community.aio_sandbox:AioSandboxProvider",
@@ -47,13 +59,14 @@ def provider_with_sandboxes(url, monkeypatch):
         for number in range(SANDBOXES):
             about = provisioner.create(f"box-{number}")
             provider._register_created_sandbox(None, about["sandbox_id"], aio.SandboxInfo(
-                sandbox_id=about["sandbox_id"], sandbox_url=about["sandbox_url"]))
+                about["sandbox_id"], about["sandbox_url"], container_id=about["container_id"]))
             if number % 2:
                 provider.release(about["sandbox_id"])
         try:
             yield provider, provisioner
         finally:
-            provider.shutdown()
+            atexit.unregister(provider.shutdown)
+            shut_down(provider)
 
 
 def seconds_of(function, *arguments):

@@ -7,6 +7,7 @@ import functools
 import http.server
 import importlib.metadata
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -20,9 +21,9 @@ import pytest
 import yaml
 
 from console import ROOT
-from ways import block
+from release import LAST
+from ways import MANUAL, block
 
-LAST = "67d1751e"  # 0.14.0
 PROJECT = """
 project = {name = "deer-flow", version = "0", requires-python = ">=3.12"}
 dependency-groups = {extensions = []}
@@ -115,7 +116,8 @@ def host(tmp_path: Path, releases: Path, variables: dict[str, str]) -> Host:
     return Host(tmp_path, releases, variables)
 
 
-INSTALL, REMOVE = block("extensions install"), block("extensions remove")
+INSTALL, UPGRADE = block("extensions install"), block("extensions upgrade")
+REMOVE = "cd ~/deer-flow/backend; " + re.findall(r"uv run [\w -]* remove tenure", MANUAL)[0]
 WHEEL, REPLACE = block("uv pip install"), block("unzip")
 ENTRY = f"cat > ~/deer-flow/config.yaml <<'END'\n{block('plugins:')}END"
 SOURCE = WHEEL.replace('"$WHEEL"', "~/tenure/client/python")
@@ -132,8 +134,12 @@ def test_upgrade_and_back(host: Host, first: str, later: str) -> None:
 
 def test_installer_upgrades_and_goes_back(host: Host) -> None:
     host.play("last", INSTALL)
-    host.play("today", REMOVE, INSTALL)
-    host.play("last", REMOVE, INSTALL)
+    config = yaml.safe_load(host.config.read_text())
+    config["plugins"][0]["config"] = {"allow_other_urls": True}
+    host.config.write_text(yaml.safe_dump(config))
+    host.play("today", UPGRADE)
+    host.play("last", UPGRADE)
+    assert yaml.safe_load(host.config.read_text()) == config
     host.play("last", REMOVE, WHEEL, ENTRY)
 
 
