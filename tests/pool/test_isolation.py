@@ -3,6 +3,7 @@ import contextlib
 import json
 import os
 import pathlib
+import signal
 import socket
 import subprocess
 import sys
@@ -13,7 +14,9 @@ from engines import docker, environment, need_an_engine
 from harness import Cluster, Skip, check
 from tenure import InvalidError
 from tenure.sandbox import Spec
-from test_containers import Bed, error_of, make_network, need_root, need_the_hosts_network, perl
+from test_containers import (
+    Bed, error_of, make_network, need_root, need_the_hosts_network, perl, state_of,
+)
 from test_example import connects
 
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
@@ -40,6 +43,7 @@ for (1 .. 40) {
     close($fills); <$is_full>;
 }
 """
+LEAK = f'<STDIN> or exit; push(@kept, "x" x 1e6) for 1 .. {2 * HOST_MEMORY // 10**6}'
 START_PROCESSES = r"""
 for (1 .. 1000) {
     if ((fork // -1) == 0) { close(STDOUT); close(STDERR); sleep }
@@ -113,6 +117,23 @@ def case_a_greedy_sandbox_leaves_the_gateway_and_its_node_running(resource):
 
 
 @pytest.mark.engine
+@pytest.mark.timeout(180)
+def case_a_program_that_leaks_memory_is_killed_before_idle_sandboxes():
+    with capped_host() as host, Bed() as bed:
+        pool = bed.pool(run_args=[f"--cgroup-parent=/{host}"])
+        for user in ("alice", "bob"):
+            pool.acquire(user, "chat").release()
+        leak = bed.enter_context(subprocess.Popen(["perl", "-e", LEAK], stdin=subprocess.PIPE))
+        bed.callback(leak.kill)
+        move_to(host, leak.pid)
+        pathlib.Path(f"/proc/{leak.pid}/oom_score_adj").write_text("0")
+        leak.communicate(b"go\n", timeout=100)
+        check(leak.returncode == -signal.SIGKILL, f"the program has ended with {leak.returncode}")
+        states = [state_of(container) for container in bed.engine.containers()]
+        check(states == ["running"] * 2, f"the sandboxes are {states}")
+
+
+@pytest.mark.engine
 def case_run_args_and_a_spec_override_the_default_limits():
     def limits(user, spec=Spec(), **options):
         with bed.pool(spec=lambda *_: spec, **options).turn(user, "chat") as turn:
@@ -122,9 +143,9 @@ def case_run_args_and_a_spec_override_the_default_limits():
 
     with Bed() as bed:
         seen = [limits("alice"),
-                limits("bob", run_args=["--pids-limit=5000", "--oom-score-adj=500"]),
+                limits("bob", run_args=["--pids-limit=5000", "--oom-score-adj=700"]),
                 limits("carol", Spec(options={"pids_limit": 6000}))]
-        check(seen == [(4096, 1000), (5000, 500), (6000, 1000)], f"the limits are {seen}")
+        check(seen == [(4096, 500), (5000, 700), (6000, 500)], f"the limits are {seen}")
 
 
 @pytest.mark.engine

@@ -261,6 +261,16 @@ def test_only_the_engines_host_gets_the_published_port(
     assert found.url == (f"http://127.0.0.1:{port}" if gets_port else "http://127.0.0.2:80")
 
 
+def test_a_routed_network_is_named_as_the_cause_and_leaves_no_container(tmp_path):
+    settings = json.dumps({
+        "Ports": {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": ""}]},
+        "Networks": {"net": {"NetworkID": "0", "IPAddress": "127.0.0.2"}}})
+    others = f"echo \"$@\" >{tmp_path}/last; echo '{settings}'"
+    with pytest.raises(BackendError, match='net has the gateway mode "routed".*gateway_mode_ipv4'):
+        asyncio.run(scripted(others=others, port=80, network="net").create(ID, IDENTITY))
+    assert (tmp_path / "last").read_text() == f"rm --force --volumes sandboxes-{ID}\n"
+
+
 @pytest.mark.parametrize("field, make", [
     ("ttl_ms", lambda: Config(ttl_ms=9)),
     ("ttl_ms", lambda: Config(ttl_ms=None)),

@@ -9,8 +9,25 @@ import socket
 from pathlib import Path
 from typing import Any, Sequence
 
+from tenure.sandbox.errors import BackendError
+
 LOOPBACK = "127.0.0.1"
 _DOCKER_RESOLVER = "127.0.0.11"  # in the containers of every network but the default one
+
+
+class RoutedError(BackendError):
+    """The network opens a container's port at the container's own address, and not on the host."""
+
+
+def loopback_ports(bindings: Sequence[dict[str, str]], network: str) -> list[int]:
+    """Where the engine has published a port on its loopback address. Raises RoutedError."""
+    mapped = [one for one in bindings if one["HostPort"]]
+    if bindings and not mapped:
+        raise RoutedError(
+            f'the network {network} has the gateway mode "routed", so Docker publishes no port on '
+            "loopback. Make the network without com.docker.network.bridge.gateway_mode_ipv4=routed"
+        )
+    return [int(one["HostPort"]) for one in mapped if one["HostIp"] == LOOPBACK]
 
 
 def find_endpoint(networks: dict[str, dict[str, Any]], network: str) -> dict[str, Any]:
