@@ -18,6 +18,11 @@ ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 GATEWAY = os.path.join(ROOT, "client", "python", "examples", "gateway.py")
 
 
+def block_of(page, heading, language):
+    section = pathlib.Path(ROOT, page).read_text("utf-8").split(f"\n{heading}\n")[1]
+    return section.split(f"```{language}\n")[1].split("```")[0]
+
+
 def get(port, path):
     """(status, container, body), or None while nobody listens."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=90)) as link:
@@ -31,13 +36,13 @@ def get(port, path):
 
 @contextlib.contextmanager
 def network_of_the_manual():
-    """Makes the network by the commands that both guides print, with names of this run."""
+    """Makes the network and its rule as the guide does, with names of this run. test_hosts.py runs
+    the guide's whole setup."""
     need_root()
     need_the_hosts_network()
-    pattern = "(?m)^docker (network create .*) apart\n(iptables .* DROP)"
-    [(create, rule)] = {re.search(pattern, page.read_text("utf-8")).groups()
-                        for page in (pathlib.Path(ROOT, "docs/sandbox-pool.md"),
-                                     pathlib.Path(GATEWAY).with_name("README.md"))}
+    setup = block_of("docs/sandbox-pool.md", "### Networks", "sh")
+    create = re.search("(?m)^docker (network create .*) apart$", setup)[1]
+    rule = "iptables -I " + re.search("PREROUTING .* DROP", setup)[0]
     with DockerEngine() as engine, contextlib.ExitStack() as stack:
         bridge = engine.name[-15:].lstrip("-")  # the longest name of an interface
         docker(*create.replace("apart", bridge).split(), engine.name)
@@ -112,8 +117,7 @@ def case_example():
 @pytest.mark.timeout(600)
 def case_first_pool_on_docker():
     """The program under "Docker" in sandbox-pool.md, with a pool name of this run."""
-    page = pathlib.Path(ROOT, "docs/sandbox-pool.md").read_text("utf-8")
-    program = page.split("## Docker\n")[1].split("```py\n")[1].split("```")[0]
+    program = block_of("docs/sandbox-pool.md", "## Docker", "py")
     with DockerEngine() as engine, Cluster(1) as cluster:
         if subprocess.run([f"{ROOT}/tests/container/base", "debian:trixie-slim"]).returncode != 0:
             raise Skip("there is no image of Debian")
