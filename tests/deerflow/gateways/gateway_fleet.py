@@ -138,7 +138,7 @@ class Fleet(contextlib.ExitStack):
         for gateway in self.gateways:
             lines = [line[:300] for line in gateway.log_path.read_text().splitlines()
                      if re.search("sandbox|tenure|error", line, re.IGNORECASE)
-                     and not re.search("Found|reconciliation complete|list_running|Audit|Adding", line)]
+                     and not re.search("Found|Startup recon|list_running|Audit|Adding", line)]
             print(f"--- {gateway.name}", *lines[-60:], sep="\n")
 
     def wait_reaped(self, running=None):
