@@ -204,9 +204,10 @@ class Runner:
         if suite == "sequences":
             return self._sequences()
         if suite == "extra":
-            return self._pytest(suite, HERE, str(HERE / "test_injection.py"),
-                                str(CLIENT / "tests" / "test_store_contract.py"),
-                                str(CLIENT / "tests" / "test_deerflow.py"))
+            files = [str(CLIENT / "tests" / f"test_{name}.py")
+                     for name in ("store_contract", "deerflow", "deerflow_changes")]
+            return self._pytest(suite, HERE, str(HERE / "test_injection.py"), *files,
+                                prefix=OFFLINE)
         if suite == "gateways":
             if not shutil.which("uv"):
                 raise Unusable("the suite gateways starts them with uv, which is not in PATH")
