@@ -14,9 +14,7 @@ from engines import docker, environment, need_an_engine
 from harness import Cluster, Skip, check
 from tenure import InvalidError
 from tenure.sandbox import Spec
-from test_containers import (
-    Bed, error_of, make_network, need_root, need_the_hosts_network, perl, state_of,
-)
+from test_containers import Bed, error_of, make_network, need_root, need_the_hosts_network, perl
 from test_example import connects
 
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
@@ -43,7 +41,7 @@ for (1 .. 40) {
     close($fills); <$is_full>;
 }
 """
-LEAK = f'<STDIN> or exit; push(@kept, "x" x 1e6) for 1 .. {2 * HOST_MEMORY // 10**6}'
+LEAK = f'push(@kept, "x" x 1e6) for 1 .. {2 * HOST_MEMORY // 10**6}'
 START_PROCESSES = r"""
 for (1 .. 1000) {
     if ((fork // -1) == 0) { close(STDOUT); close(STDERR); sleep }
@@ -119,18 +117,28 @@ def case_a_greedy_sandbox_leaves_the_gateway_and_its_node_running(resource):
 @pytest.mark.engine
 @pytest.mark.timeout(180)
 def case_a_program_that_leaks_memory_is_killed_before_idle_sandboxes():
+    """Another program uses a quarter of the host's memory, as some do on any host."""
+    def start(program):
+        process = bed.enter_context(subprocess.Popen(
+            ["perl", "-e", f"<STDIN> or exit; {program}"],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        bed.callback(process.kill)
+        move_to(host, process.pid)
+        pathlib.Path(f"/proc/{process.pid}/oom_score_adj").write_text("0")
+        print("go", file=process.stdin, flush=True)
+        return process
+
     with capped_host() as host, Bed() as bed:
         pool = bed.pool(run_args=[f"--cgroup-parent=/{host}"])
-        for user in ("alice", "bob"):
-            pool.acquire(user, "chat").release()
-        leak = bed.enter_context(subprocess.Popen(["perl", "-e", LEAK], stdin=subprocess.PIPE))
-        bed.callback(leak.kill)
-        move_to(host, leak.pid)
-        pathlib.Path(f"/proc/{leak.pid}/oom_score_adj").write_text("0")
-        leak.communicate(b"go\n", timeout=100)
-        check(leak.returncode == -signal.SIGKILL, f"the program has ended with {leak.returncode}")
-        states = [state_of(container) for container in bed.engine.containers()]
-        check(states == ["running"] * 2, f"the sandboxes are {states}")
+        sandboxes = [pool.acquire(user, "chat") for user in ("alice", "bob")]
+        for sandbox in sandboxes:
+            sandbox.release()
+        start(f"vec($memory, {HOST_MEMORY // 4}, 8) = 1; close(STDOUT); sleep").stdout.read()
+        leak = start(LEAK)
+        check(leak.wait(100) == -signal.SIGKILL, f"the program has ended with {leak.returncode}")
+        for sandbox in sandboxes:  # the engine's own state lags behind a kill
+            cgroup = CGROUPS / "memory" / host / sandbox.instance.incarnation / "cgroup.procs"
+            check(cgroup.exists() and cgroup.read_text(), "an idle sandbox was killed")
 
 
 @pytest.mark.engine
