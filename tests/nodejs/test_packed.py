@@ -21,7 +21,8 @@ const isExclusive = () => tenure.hold("job", () =>
 """
 PROGRAM = f'import {{ KeyBusy, Tenure }} from "tenure-client";{HOLD}isExclusive().then(console.log)'
 RELEASED_TYPES = """
-import { Held, HoldOptions, Lease, LeaseLost, Options, Permit, Unavailable } from "tenure-client";
+import { Held, HoldOptions, Lease, LeaseLost, Lock } from "tenure-client";
+import { Options, Permit, Unavailable } from "tenure-client";
 declare const process: { env: Record<string, string> }; // the project has no @types/node
 interface Settings extends Options { team: string }
 const settings: Settings = { urls: ["a", new URL("http://b")] as const, tokenFile: "t", team: "",
@@ -35,15 +36,12 @@ const options: HoldOptions = { waitMs: 0, signal: held.signal, permits: [permit]
   error.taker ?? error.cause : error.name === "KeyBusy" ? error.holder ?? error.key : "";
 [new LeaseLost(), new LeaseLost("lost", { cause: "taken" }), new KeyBusy("k"), new Unavailable()];
 (double: Pick<Tenure, keyof Tenure>): Tenure => double;
+(): Options => ({ urls: [], tokenFile: "t", ttlMs: undefined, onError: undefined });
+(lock: Lock): Promise<void> => lock[Symbol.asyncDispose]();
 // @ts-expect-error the option is misspelled
 () => tenure.hold("k", () => 1, { wait: 0 });
 // @ts-expect-error the token is a string
 (): number => held.token;
-"""
-LATER_TYPES = """
-import { Lock, Options } from "tenure-client";
-(): Options => ({ urls: [], tokenFile: "t", ttlMs: undefined, onError: undefined });
-(lock: Lock): Promise<void> => lock[Symbol.asyncDispose]();
 """
 
 
@@ -99,9 +97,8 @@ def case_packed_in_typescript(module, suffixes, tools, run, tmp_path):
     sources = [*names, f"released/{names[-1]}"]
     for name in sources:
         (tmp_path / name).write_text(PROGRAM + RELEASED_TYPES)
-    (tmp_path / "later.ts").write_text(LATER_TYPES)
     run("node", tools / "typescript/lib/tsc.js", "--strict", "--exactOptionalPropertyTypes",
-        "--module", module, "--target", "es2022", "--skipDefaultLibCheck", "later.ts", *sources)
+        "--module", module, "--target", "es2022", "--skipDefaultLibCheck", *sources)
     for name in names:
         check(run("node", name.replace("ts", "js")) == "true\n", name)
 

@@ -48,12 +48,12 @@ class Operator(Program):
 
 @contextlib.contextmanager
 def mixed_cluster(kinds):
-    """The first voter leads."""
+    """The first voter leads. An old voter is a small one of the previous release."""
     with Cluster(3, ready=False) as cluster:
         for node, kind in zip(cluster.nodes, kinds):
-            if kind == "small":
+            if kind != "large":
                 node.options += SMALL
-            elif kind == "old":
+            if kind == "old":
                 node.program = f"{release.build(release.LAST)}/tenured"
         cluster.start()
         yield cluster
@@ -93,8 +93,7 @@ def case_memory_mixed_voters(kinds, rounds):
         for number in range(rounds):
             node = cluster.nodes[number % 3]
             make_leader(cluster, scene, node)
-            if node.program == cluster.tenured:
-                wait_for_forgetting(cluster, scene, lockers[0])
+            wait_for_forgetting(cluster, scene, lockers[0])
             scene.wait_for_steps(lockers[1], 4)
             scene.wait_for_steps(operator)
             node.kill()
