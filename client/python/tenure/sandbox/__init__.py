@@ -2,7 +2,9 @@
 
     from tenure.sandbox import DockerBackend, Pool
 
-    backend = DockerBackend("my-sandbox", port=8080, network="apart", run_args=["--memory=1g"])
+    run_args = ["--memory=1g", "--dns=127.0.0.1", "--read-only", "--tmpfs=/tmp:exec,size=512m",
+                "--log-driver=json-file", "--log-opt=max-size=1m"]
+    backend = DockerBackend("my-sandbox", port=8080, network="apart", run_args=run_args)
     with Pool(backend) as pool:
         with pool.turn("alice", "thread-1") as sandbox:
             ...  # talk to sandbox.url
