@@ -108,6 +108,7 @@ async def test_a_late_stop_of_a_sandbox_that_was_adopted_again_is_no_vanishing(
     fleet.backend.before["stop"] = fails(ConnectionResetError())
     with pytest.raises(BackendError):
         await pool.destroy(*PAIR)
+    pool._reaper.reap = lambda: asyncio.sleep(0)  # the late stop comes before its repetition
     await world.at(2 * GRACE_MS)
     assert await fleet.owner()
     stopped = fleet.backend.instances.pop(ID)
@@ -241,3 +242,73 @@ async def test_a_create_that_loses_to_another_specification_replaces_the_winner(
     pool = await fleet.pool()
     assert (await warm(pool)).instance.spec_digest == Spec().digest
     assert pool.end_counts[EndReason.SPEC_CHANGED] == 1
+
+
+@pytest.mark.parametrize("is_own", [True, False], ids=["same pool", "another pool"])
+async def test_a_destroy_whose_stop_has_failed_is_finished_after_the_grace(world, fleet, is_own):
+    pool = await fleet.pool()
+    await warm(pool)
+    fleet.stuck.add(ID)
+    with pytest.raises(BackendError):
+        await pool.destroy(*PAIR)
+    if not is_own:
+        await pool.shutdown(stop=False)
+        pool = await fleet.pool()
+    fleet.stuck.clear()
+    await world.at(GRACE_MS + 2 * RECONCILE_MS)
+    assert not fleet.backend.instances
+    assert pool.end_counts[EndReason.DESTROYED if is_own else EndReason.UNFINISHED_STOP] == 1
+
+
+@pytest.mark.parametrize("noticer", ["reaper", "destroy", "destroy elsewhere", "turns of two",
+                                     "another pool"])
+async def test_a_vanished_sandbox_is_stopped_once_under_the_marker(world, fleet, noticer):
+    async def note(instance):
+        stops.append((instance, (await fleet.peer.owner(ID)).state))
+
+    pool, other, stops = await fleet.pool(), await fleet.pool(), []
+    if noticer == "turns of two":
+        await other.acquire(*PAIR)
+    instance = (await warm(pool)).instance
+    if noticer == "another pool":  # it vanishes as an orphan
+        await world.at(2 * RECONCILE_MS)
+        await pool.shutdown(stop=False)
+    fleet.backend.before["stop"] = note
+    del fleet.backend.instances[ID]
+    if noticer.startswith("destroy"):
+        assert not await (pool if noticer == "destroy" else other).destroy(*PAIR)
+    await world.at(4 * GRACE_MS)
+    assert stops == [(instance, State.DEL)] and not await fleet.owner()
+
+
+async def test_the_stop_of_a_vanished_sandbox_is_repeated_until_it_succeeds(world, fleet):
+    await warm(await fleet.pool())
+    fleet.stuck.add(ID)
+    del fleet.backend.instances[ID]
+    await world.at(GRACE_MS)
+    failed_count = len(fleet.stops)
+    fleet.stuck.clear()
+    await world.at(3 * GRACE_MS)
+    assert len(fleet.stops) - 1 == failed_count > 0
+
+
+@pytest.mark.parametrize("rival", ["turn", "sandbox"])
+async def test_a_vanished_sandbox_gets_no_stop_that_could_hit_its_successor(world, fleet, rival):
+    """The rival comes just after the reaper has seen that there is no sandbox."""
+    async def find(sandbox_id):
+        found = fleet.backend.instances.get(sandbox_id)
+        if not looks:
+            if rival == "turn":
+                await fleet.peer.claim(f"turn/{ID}/rival", ttl_ms=2 * GRACE_MS)
+            else:
+                await fleet.backend.plant()
+        looks.append(found)
+        return found
+
+    pool, looks = await fleet.pool(reconcile_interval_ms=60_000), []
+    await warm(pool)
+    del fleet.backend.instances[ID]
+    await pool.reconcile()
+    fleet.backend.find = find
+    await pool.reap()
+    assert looks and not fleet.stops

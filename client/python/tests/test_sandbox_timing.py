@@ -231,9 +231,9 @@ async def fill(world, pool, count):
 
 
 @pytest.mark.parametrize("limit, intervals_ms, stopped", [
-    *((limit, [RECONCILE_MS], [0, 1, 2, 3]) for limit in LIMITS),
-    # Of two gateways, the one that reconciles adopts it. A gateway tries its own sandboxes first.
-    ("fleet_capacity", [RECONCILE_MS, 60_000], [0, 1, 2, 3]),
+    # The gateway that reconciles adopts it, and repeats its stop.
+    *((limit, [RECONCILE_MS], [0, 1, 2, 0, 3]) for limit in LIMITS),
+    ("fleet_capacity", [RECONCILE_MS, 60_000], [0, 1, 2, 0, 3]),
     ("fleet_capacity", [60_000, RECONCILE_MS], [0, 1, 2, 0, 3]),
 ])
 async def test_a_sandbox_that_cannot_be_stopped_keeps_its_place_and_the_next_is_evicted(
@@ -255,7 +255,7 @@ async def test_the_error_of_a_stop_is_raised_if_nothing_else_makes_room(world, f
     with pytest.raises(BackendError, match="resource busy"):
         await pool.acquire("alice", "thread-2")
     fleet.stuck.clear()
-    await world.at(GRACE_MS)
+    await world.at(GRACE_MS - 1)  # the adoption would repeat the stop
     assert list(fleet.backend.instances) == [ID]
     turn = await pool.acquire("alice", "thread-2")
     assert list(fleet.backend.instances) == [turn.id]

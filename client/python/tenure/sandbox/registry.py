@@ -159,6 +159,7 @@ class Registry:
         self._by_url: dict[str, set[Entry]] = {}
         # The entries without a turn, for each rank, in the order in which they became idle.
         self._idle: list[OrderedDict[Entry, None]] = [OrderedDict() for _ in range(3)]
+        self._dropped: dict[str, Instance] = {}
         self._unowned: list[Entry] = []  # as of the last scan
         self._scanned_ns = 0
 
@@ -281,6 +282,7 @@ class Registry:
     def discard(self, sandbox_id: str) -> None:
         if (entry := self.entries.pop(sandbox_id, None)) is not None:
             self.reorder(entry)
+            self._dropped[sandbox_id] = entry.instance
             for url in entry.urls:
                 self._by_url[url].remove(entry)
                 if not self._by_url[url]:
@@ -307,6 +309,16 @@ class Registry:
     def settle(self, *ids: str) -> None:
         """For abandoned sandboxes that are gone or have an owner again."""
         self.abandoned.difference_update(ids)
+
+    def take_dropped(self) -> dict[str, Instance]:
+        """By id, the incarnations that have lost their entry since the last call."""
+        dropped, self._dropped = self._dropped, {}
+        return dropped
+
+    def condemn(self, entry: Entry, reason: EndReason) -> None:
+        """Makes it garbage, which the reaper stops as soon as it has no turn."""
+        entry.garbage_reason = entry.garbage_reason or reason
+        self.reorder(entry)
 
     def prune_stuck(self) -> None:
         self.stuck &= {*self.entries, *self.abandoned}

@@ -89,6 +89,7 @@ async def accept(
             request.check_time("its previous incarnation cannot be stopped")
     elif found.incarnation in recorded:
         # A gateway that was paused can write its record after another has begun a turn.
+        pool.registry.condemn(entry, EndReason.UNFINISHED_STOP)  # in case this acquire gives up
         await _replace(request, entry, EndReason.UNFINISHED_STOP)
     elif found.identity is None:
         await _replace(request, entry, EndReason.NO_IDENTITY)
