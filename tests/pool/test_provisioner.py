@@ -3,20 +3,25 @@
 Only the Kubernetes API is a stand-in. The program gets an empty environment and a kubeconfig that
 names the stand-in, so it reaches nothing else. Nothing of DeerFlow is kept here.
 """
+import asyncio
 import contextlib
+import dataclasses
 import json
 import pathlib
 import subprocess
 import tempfile
+import time
 import urllib.request
 
 import pytest
 
 from test_containers import error_of
 from harness import Cluster, check, free_port, wait_until
-from kubernetes_api import KubernetesApi
+from kubernetes_api import CRASH_LOOP, RUNNING, KubernetesApi
+from tenure import InvalidError
 from tenure.sandbox import (
-    BackendError, Config, DeerFlowBackend, Layout, Mount, Pool, Spec, Support,
+    BackendError, Config, DeerFlowBackend, EndReason, Layout, Mount, NotReadyError, Pool, Spec,
+    Support,
 )
 
 PROGRAM = "docker/provisioner/app.py"
@@ -66,13 +71,52 @@ def uid_in_turn(pool, *pair):
     return uid
 
 
-def life_cycle(api, make_pool):
-    first, second = make_pool(), make_pool()
+@dataclasses.dataclass
+class Bed:
+    """`source` is the provisioner's program, from which the cases learn what to expect of it."""
+
+    api: KubernetesApi
+    url: str
+    source: str
+    root: pathlib.Path
+    socket_path: str
+    stack: contextlib.ExitStack
+
+    def backend(self, **options):
+        return DeerFlowBackend(self.url, api_key=API_KEY, **options)
+
+    def pool(self, spec=None, mounts=False, **settings):
+        config = Config(**{"grace_ms": 3000, "reconcile_interval_ms": 1000, **settings})
+        return self.stack.enter_context(
+            Pool(self.backend(mounts=mounts), config, spec=spec, socket_path=self.socket_path))
+
+    def pod_name(self):
+        (name,) = self.api.live_pods()
+        return name
+
+
+@contextlib.contextmanager
+def provisioned(pytestconfig):
+    if not (checkout := pytestconfig.getoption("deerflow", None)):
+        pytest.skip("needs --deerflow CHECKOUT")
+    checkout = pathlib.Path(checkout).resolve()
+    with contextlib.ExitStack() as stack:
+        folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        api, cluster = stack.enter_context(KubernetesApi()), stack.enter_context(Cluster(1))
+        url = stack.enter_context(running(checkout, api, folder))
+        yield Bed(api, url, (checkout / PROGRAM).read_text(), folder / "deer-flow",
+                  cluster.nodes[0].socket_path, stack)
+
+
+def life_cycle(bed):
+    check(get(f"{bed.url}/api/sandboxes", {"sandbox_id": "0123456789abcdef", "thread_id": "t"}),
+          "the provisioner creates nothing")
+    api, first, second = bed.api, bed.pool(), bed.pool()
     uid = uid_in_turn(first, "alice", "chat")
     check(uid_in_turn(first, "alice", "chat") == uid_in_turn(second, "alice", "chat") == uid,
           "the sandbox was not reused")
     api.fails_to_read_pods = True
-    check(uid_in_turn(first, "alice", "chat") == uid, "an error of the API has replaced it")
+    check(uid_in_turn(second, "alice", "chat") == uid, "an error of the API has replaced it")
     api.fails_to_read_pods = False
     check(api.created_count == 2, "one Pod for DeerFlow's gateway and one for the pool")
 
@@ -86,23 +130,23 @@ def life_cycle(api, make_pool):
     check(len(set(paths)) == len(paths) >= 3 and ".." not in str(paths), f"workspaces: {paths}")
 
     check(first.shutdown(stop=False) == second.shutdown(stop=False) == 0, "a lease was kept")
-    reaper = make_pool(idle_timeout_ms=0)
+    reaper = bed.pool(idle_timeout_ms=0)
     wait_until(lambda: list(api.live_pods()) == ["sandbox-0123456789abcdef"],
                "the orphans are adopted and reaped, and DeerFlow's own sandbox stays", 120, 0.1)
     check(len(api.services) == 1, f"Services were left: {list(api.services)}")
     reaper.shutdown()
 
 
-def specifications(api, make_pool, root):
+def specifications(bed):
+    api, root = bed.api, bed.root
     layout = Layout(root, shared=[])
     acp = layout.path("carol", "chat", "workspace").parents[1] / "acp-workspace"
     specs = [layout("carol", "chat").extend(
         mounts=[Mount(acp, "/mnt/acp-workspace", read_only=True)],
         options={"provision_lark_cli_runtime": True})]
     acp.mkdir()
-    pool = make_pool(spec=lambda *_: specs[-1], mounts=True)
-    found = pool.capabilities()
-    is_supported = found.support is Support.SUPPORTED
+    pool = bed.pool(spec=lambda *_: specs[-1], mounts=True)
+    is_supported = pool.capabilities().support is Support.SUPPORTED
     with pool.turn("carol", "chat") as turn:
         check(turn.has_mounts == is_supported, "has_mounts is wrong")
     if is_supported:
@@ -117,27 +161,90 @@ def specifications(api, make_pool, root):
         message = error_of(BackendError, lambda: pool.acquire("carol", "chat"))
         check("/etc" in message and api.created_count == count, message)
     check(pool.shutdown() == 0, "a sandbox was left")
-    return found
+
+
+def a_turn_follows_a_stop(bed):
+    pool = bed.pool()
+    uid = uid_in_turn(pool, "alice", "chat")
+    check(pool.destroy("alice", "chat") and bed.api.terminating, "no Pod terminates")
+    check(uid_in_turn(pool, "alice", "chat") != uid, "the terminating Pod was handed out")
+    check(pool.shutdown() == 0 and not bed.api.services, "a Service was left")
+
+
+def eviction(bed, seconds, reason):
+    pool = bed.pool()
+    uid_in_turn(pool, "alice", "chat")
+    bed.api.evict(bed.pod_name(), seconds)
+    wait_until(lambda: not bed.api.services, "the Service is removed", 20)
+    wait_until(lambda: pool.end_counts[reason] == 1, f"the end is reported as {reason}")
+
+
+def an_evicted_pod_leaves_no_service(bed):
+    eviction(bed, 0, EndReason.VANISHED)
+
+
+def a_pod_that_terminates_is_dead(bed):
+    eviction(bed, 30, EndReason.DIED)
+
+
+def the_successor_of_an_evicted_pod_stays(bed):
+    """The second pool has never seen the first Pod, so its own Pod gets the old Service."""
+    first = bed.pool(reconcile_interval_ms=60_000)
+    uid = uid_in_turn(first, "alice", "chat")
+    bed.api.evict(bed.pod_name())
+    second = bed.pool()
+    with second.turn("alice", "chat") as turn:
+        for pool in (first, second):
+            pool.reconcile()
+            pool.reap()
+        check(get(turn.url) not in (None, uid), "the new Pod does not answer")
+    bed.api.evict(bed.pod_name())
+    wait_until(lambda: not bed.api.services, "the Service is removed", 20)
+
+
+def a_late_stop_spares_the_new_pod(bed):
+    pool = bed.pool()
+    with pool.turn("alice", "chat") as old:
+        pool.destroy(old.instance)
+    with pool.turn("alice", "chat") as turn:
+        uid = get(turn.url)
+        asyncio.run(bed.backend().stop(old.instance))
+        check(not pool.destroy(old.instance), "the old instance names the new Pod")
+        check(uid and get(turn.url) == uid, "the new Pod was deleted")
+
+
+def variables(bed):
+    env = {"TOKEN": "secret"}
+    pool = bed.pool(spec=lambda *_: Spec(env=env))
+    if "environment=req.environment" not in bed.source:
+        message = error_of(InvalidError, lambda: pool.acquire("alice", "chat"))
+        check("environment" in message and not bed.api.pods, message)
+        return
+    uid_in_turn(pool, "alice", "chat")
+    found = bed.api.pods[bed.pod_name()]["spec"]["containers"][0]["env"]
+    check(found == [{"name": "TOKEN", "value": "secret"}], f"the Pod has {found}")
+    env["a.b"] = "1"
+    message = error_of(BackendError, lambda: pool.acquire("alice", "chat"))
+    check("a.b" in message and "secret" not in message, message)
+
+
+def a_crash_loop(bed):
+    is_reported = "sandbox_crash_looping" in bed.source
+    pool, began_s = bed.pool(ready_timeout_ms=60_000 if is_reported else 2000), time.monotonic()
+    bed.api.started_status = CRASH_LOOP
+    message = error_of(NotReadyError, lambda: pool.acquire("alice", "chat"))
+    check(time.monotonic() - began_s < 20, f"the acquire has waited: {message}")
+    check(("crash loop" in message) == is_reported and not bed.api.services, message)
+    bed.api.started_status = RUNNING
+    uid_in_turn(pool, "alice", "chat")
 
 
 @pytest.mark.long_only
-def case_provisioner(pytestconfig):
-    checkout = pytestconfig.getoption("deerflow", None)
-    if not checkout:
-        pytest.skip("needs --deerflow CHECKOUT")
-    with contextlib.ExitStack() as stack:
-        folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        api, cluster = stack.enter_context(KubernetesApi()), stack.enter_context(Cluster(1))
-        url = stack.enter_context(running(pathlib.Path(checkout).resolve(), api, folder))
-
-        def make_pool(spec=None, mounts=False, **settings):
-            config = Config(grace_ms=3000, reconcile_interval_ms=1000, **settings)
-            return stack.enter_context(Pool(
-                DeerFlowBackend(url, api_key=API_KEY, mounts=mounts), config, spec=spec,
-                socket_path=cluster.nodes[0].socket_path))
-
-        check(get(f"{url}/api/sandboxes", {"sandbox_id": "0123456789abcdef", "thread_id": "t"}),
-              "the provisioner creates nothing")
-        life_cycle(api, make_pool)
-        found = specifications(api, make_pool, folder / "deer-flow")
-    return f"acquired, reused, adopted and reaped; {found.support.value}, contract {found.contract}"
+@pytest.mark.parametrize("play", [
+    life_cycle, specifications, a_turn_follows_a_stop, an_evicted_pod_leaves_no_service,
+    a_pod_that_terminates_is_dead, the_successor_of_an_evicted_pod_stays,
+    a_late_stop_spares_the_new_pod, variables, a_crash_loop,
+])
+def case_provisioner(pytestconfig, play):
+    with provisioned(pytestconfig) as bed:
+        play(bed)

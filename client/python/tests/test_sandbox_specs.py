@@ -58,7 +58,8 @@ def targets(spec):
     ("memory", lambda: DOCKER.check_spec(Spec(options={"memory": "lots"}))),
     ("command", lambda: DOCKER.check_spec(Spec(options={"command": "sh -c x"}))),
     ("network", lambda: DockerBackend("image", network="host")),
-    ("env", lambda: DeerFlowBackend("http://127.0.0.1").check_spec(DATA)),
+    ("env", lambda: DeerFlowBackend("http://127.0.0.1").check_spec(
+        Spec(env={"MAX_SHELL_SESSIONS": "1"}))),
     ("options", lambda: DeerFlowBackend("http://127.0.0.1").check_spec(Spec(options={"cpus": 1}))),
     ("name", lambda: DeerFlowBackend("http://127.0.0.1", name="x" * 19)),
     ("version", lambda: Config(version=1.5)),
