@@ -31,6 +31,8 @@ from tenure.results import Kind, Lease, Outcome, Permit
 
 OWNER = "deerflow-e2b-capacity"
 
+ReserveStatus = Any  # DeerFlow's enum
+
 _TTL_MS = rules.TTL_MS_MAX
 _SLOTS = "slots"
 _MISSING = b"missing since "
@@ -61,7 +63,7 @@ class CapacityLedger:
         *,
         hard_limit: int,
         key_prefix: str,
-        status: Callable[[str], Any],
+        status: Callable[[str], ReserveStatus],
         error: type[Exception],
     ) -> None:
         rules.check_number("hard_limit", hard_limit, 1, rules.U32_MAX, rules.RULE_WEIGHT)
@@ -77,7 +79,7 @@ class CapacityLedger:
         with self._failing_as("read"):
             return _digest(self._epoch(self._open()), self._slots())
 
-    def reserve(self, token: str) -> Any:
+    def reserve(self, token: str) -> ReserveStatus:
         """GRANTED, FULL or NOT_READY. Repeating it with the same token takes no second slot."""
         if not token:
             raise ValueError("token must not be empty")

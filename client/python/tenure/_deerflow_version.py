@@ -35,7 +35,7 @@ def check_built(built: object, ours: type) -> None:
 
 def check_members(theirs: type, ours: object) -> None:
     """Our object must have each public member of DeerFlow's class: either both inherit the same
-    one, or ours has its own, which is called in the same way."""
+    one, or ours has its own, with the same parameters and the same name for its result's type."""
     own = {**vars(type(ours)), **vars(ours)}
     for name, member in inspect.getmembers(theirs):
         if name.startswith("_") or getattr(type(ours), name, NotImplemented) is member:
@@ -47,9 +47,10 @@ def check_members(theirs: type, ours: object) -> None:
 def _way_to_call(member: object) -> object:
     if not callable(member):
         return None
-    parameters = inspect.signature(member).parameters.values()
-    untyped = [one.replace(annotation=one.empty) for one in parameters]
-    return inspect.iscoroutinefunction(member), untyped
+    signature = inspect.signature(member)
+    untyped = [one.replace(annotation=one.empty) for one in signature.parameters.values()]
+    result = signature.return_annotation  # a string, unless its module evaluates annotations
+    return inspect.iscoroutinefunction(member), untyped, str(getattr(result, "__name__", result))
 
 
 def _unknown_version(cause: str) -> IncompatibleError:

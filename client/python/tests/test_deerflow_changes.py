@@ -8,6 +8,7 @@ import importlib
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -27,7 +28,7 @@ ANNOUNCEMENT = "sandbox ownership is in Tenure"
 PROGRAMS = {
     "gateway": "import app.gateway.app" if "TENURE_TEST_DEERFLOW" in os.environ else
                "import tenure.deerflow; tenure.deerflow.install_extension(None, None)",
-    "script": "import tenure.deerflow; tenure.deerflow.install()",
+    "script": "import tenure.deerflow; tenure.deerflow.install(); import deerflow",
 }
 
 
@@ -98,7 +99,7 @@ def new_method(copy):
 
 
 def new_argument_of_the_class(copy):
-    copy.edit(copy.factory, f"return {CLASS}(", f"return {CLASS}(region='north',")
+    copy.edit(copy.factory, f"return {CLASS}(", f"return {CLASS}(region=None,")
 
 
 def new_argument_of_a_method(copy):
@@ -130,6 +131,16 @@ def test_unchanged_copy_starts(copy, program):
     done = copy.start(PROGRAMS[program])
     assert done.returncode == 0, done.stderr
     assert (ANNOUNCEMENT in done.stderr) == (program == "gateway"), done.stderr
+
+
+def test_change_stops_a_program_that_a_pth_file_has_prepared(copy):
+    """Python prints an error of such a file, and then runs the program."""
+    manual = (pathlib.Path(__file__).parents[3] / "docs/pool-reference.md").read_text("utf-8")
+    (copy.directory / "tenure.pth").write_text(re.search(r"`(import os;.*?)`", manual)[1])
+    renamed_class(copy)
+    done = copy.start("import os, site; os.environ['USE_TENURE'] = '1'; site.addsitedir('.'); "
+                      "print('started'); import deerflow; print('imported')")
+    assert done.stdout == "started\n" and "upgrade the package" in done.stderr, done.stderr
 
 
 def test_gateway_with_a_url_of_redis_does_not_start(copy):

@@ -1,0 +1,58 @@
+"""Runs a function as soon as the program has imported DeerFlow.
+
+``install()`` may run from a .pth file, while Python starts. It must not import DeerFlow there:
+DeerFlow would miss its .env file, and Python would ignore any error and run the program.
+"""
+
+from __future__ import annotations
+
+import importlib.abc
+import sys
+from collections.abc import Callable, Sequence
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any
+
+_PACKAGE = "deerflow"  # Only its modules move.
+
+
+def after_import(action: Callable[[], None]) -> None:
+    """Calls ``action`` now if DeerFlow is imported. Otherwise the import calls it, and fails with
+    its error. It takes the place of an earlier action that still waits."""
+    sys.meta_path[:] = [one for one in sys.meta_path if not isinstance(one, _Finder)]
+    if _PACKAGE in sys.modules:
+        action()
+    else:
+        sys.meta_path.insert(0, _Finder(action))
+
+
+class _Finder(importlib.abc.MetaPathFinder):
+    """Lets the other finders find the package, and wraps its loader."""
+
+    def __init__(self, action: Callable[[], None]) -> None:
+        self._action = action
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if name != _PACKAGE:
+            return None
+        others = (one for one in sys.meta_path if one is not self and hasattr(one, "find_spec"))
+        spec = next(filter(None, (one.find_spec(name, path, target) for one in others)), None)
+        if spec is not None:
+            spec.loader = _Loader(spec.loader, self._action)
+        return spec
+
+
+class _Loader(importlib.abc.Loader):
+    def __init__(self, loader: importlib.abc.Loader | None, action: Callable[[], None]) -> None:
+        self._loader = loader  # None for a namespace package
+        self._action = action
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loader, name)  # such as get_source, for tracebacks
+
+    def exec_module(self, module: ModuleType) -> None:
+        if self._loader is not None:
+            self._loader.exec_module(module)
+        self._action()
