@@ -64,15 +64,14 @@ class Turns:
                     f"{call.gateway.name} stopped {box} under a turn of {turn.gateway.name} that "
                     f"is protected{again}")
 
-    def check_clean_up(self, successor, call):
-        """Called when the stop of a vanished sandbox meets a later one of its id. DeerFlow's
-        provisioner may delete by name, so while the marker lasts, that one must not be in use."""
-        lease = self.fleet.node.leases().get(successor.instance.id.encode())
-        is_marked = lease and lease.state.name == "DEL" and call.gateway.owns(successor.instance.id)
-        is_used = any(turn.box is successor and not turn.gateway.is_killed
-                      and turn.sandbox.is_protected() for turn in self.running)
-        self.world.check(not (is_used and is_marked and call.sent_at == self.world.now),
-                         f"{call.gateway.name}'s clean-up has met {successor} in a turn")
+    def check_clean_up(self, vanished, call, decided_at):
+        """Called when the stop of a vanished sandbox is sent. DeerFlow's provisioner may delete by
+        name, so a later sandbox of that id must not be in use."""
+        successor = self.engine.running.get(vanished.instance.id)
+        for turn in self.running:
+            if turn.box is successor and not turn.gateway.is_killed and turn.sandbox.is_protected():
+                self.world.check(self._is_overridden(turn, decided_at),
+                                 f"{call.gateway.name}'s clean-up may hit {successor} in a turn")
 
     def _has_marker(self, box, call):
         """False if the stop has outlasted the marker under which it was sent."""

@@ -260,6 +260,21 @@ async def test_a_destroy_whose_stop_has_failed_is_finished_after_the_grace(world
     assert pool.end_counts[EndReason.DESTROYED if is_own else EndReason.UNFINISHED_STOP] == 1
 
 
+@pytest.fixture
+def remains(fleet):
+    """The backend removes a vanished sandbox's remains by its stop."""
+    fleet.backend.remove_remains = fleet.backend.stop
+
+
+async def test_a_sandbox_that_has_only_left_the_list_gets_no_stop(world, fleet):
+    """As a container that somebody has renamed to keep it."""
+    await warm(await fleet.pool())
+    del fleet.backend.instances[ID]
+    await world.at(4 * GRACE_MS)
+    assert not fleet.stops and not await fleet.owner()
+
+
+@pytest.mark.usefixtures("remains")
 @pytest.mark.parametrize("noticer", ["reaper", "destroy", "destroy elsewhere", "turns of two",
                                      "another pool"])
 async def test_a_vanished_sandbox_is_stopped_once_under_the_marker(world, fleet, noticer):
@@ -281,6 +296,7 @@ async def test_a_vanished_sandbox_is_stopped_once_under_the_marker(world, fleet,
     assert stops == [(instance, State.DEL)] and not await fleet.owner()
 
 
+@pytest.mark.usefixtures("remains")
 async def test_the_stop_of_a_vanished_sandbox_is_repeated_until_it_succeeds(world, fleet):
     await warm(await fleet.pool())
     fleet.stuck.add(ID)
@@ -292,6 +308,7 @@ async def test_the_stop_of_a_vanished_sandbox_is_repeated_until_it_succeeds(worl
     assert len(fleet.stops) - 1 == failed_count > 0
 
 
+@pytest.mark.usefixtures("remains")
 @pytest.mark.parametrize("rival", ["turn", "sandbox"])
 async def test_a_vanished_sandbox_gets_no_stop_that_could_hit_its_successor(world, fleet, rival):
     """The rival comes just after the reaper has seen that there is no sandbox."""

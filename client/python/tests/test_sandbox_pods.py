@@ -12,7 +12,7 @@ from test_sandbox_negotiation import Provisioner
 
 from tenure import InvalidError
 from tenure.sandbox import (
-    AsyncPool, BackendError, DeerFlowBackend, EndReason, NotReadyError, Presence, Spec,
+    AsyncPool, BackendError, DeerFlowBackend, EndReason, NotReadyError, Spec,
 )
 
 NO_ROUTE = 404, {"detail": "Not Found"}
@@ -123,7 +123,7 @@ async def test_a_turn_that_follows_a_stop_waits_for_the_old_pod(bed, cluster):
     await warm(pool)
     old = cluster.pod
     assert await pool.destroy(*PAIR) and cluster.pod is old
-    assert (await warm(pool)).instance.incarnation == cluster.pod.uid != old.uid
+    assert (await warm(pool)).instance.fence == cluster.pod.uid != old.uid
     assert cluster.service == cluster.pod.uid
 
 
@@ -141,7 +141,8 @@ async def test_a_pod_that_terminates_is_replaced_without_the_ready_timeout(bed, 
     pool = bed.pool(cluster.backend())
     old = await warm(pool)
     cluster.pod.requests_left = 9
-    assert (await warm(pool)).instance != old.instance and pool.end_counts[EndReason.DIED] == 1
+    assert (await warm(pool)).instance.fence != old.instance.fence
+    assert pool.end_counts[EndReason.DIED] == 1
 
 
 @on_both
@@ -155,15 +156,40 @@ async def test_a_service_that_an_earlier_pod_has_left_goes_with_the_next_pod(bed
 
 
 @on_both
-async def test_an_old_instance_does_not_name_the_new_pod(bed, cluster):
+async def test_a_stop_of_an_old_instance_spares_the_new_pod(bed, cluster):
     pool = bed.pool(cluster.backend())
     old = await warm(pool)
     await pool.destroy(*PAIR)
-    new = await pool.acquire(*PAIR)
-    await cluster.backend().stop(old.instance)
-    assert not await pool.destroy(old.instance)
-    assert (await pool.locate(old.instance)).presence is Presence.ABSENT
-    assert (await pool.locate(new.instance)).presence is Presence.PRESENT
+    await pool.acquire(*PAIR)
+    with pytest.raises(BackendError, match="has been replaced"):
+        await cluster.backend().stop(old.instance)
+    assert cluster.pod.requests_left is None
+
+
+@on_both
+async def test_a_pool_stops_the_pod_that_another_has_put_in_place_of_its_own(bed, cluster):
+    first, second = bed.pool(cluster.backend()), bed.pool(cluster.backend())
+    await warm(first)
+    await second.destroy(*PAIR)
+    await warm(second)
+    await second.shutdown(stop=False)
+    assert await first.destroy(*PAIR) and cluster.pod.requests_left
+
+
+@on_both
+async def test_the_records_have_the_names_that_earlier_pools_have_stored(bed, cluster):
+    """Else a sandbox that was ready is replaced, and one that is being stopped is handed out."""
+    pool = bed.pool(cluster.backend())
+    turn = await warm(pool)
+    assert turn.instance.incarnation == "no-incarnation"
+
+
+@on_both
+async def test_a_pod_whose_service_is_gone_stays(bed, cluster):
+    pool = bed.pool(cluster.backend())
+    await warm(pool)
+    cluster.service = None
+    await tidy(pool)
     assert cluster.pod.requests_left is None
 
 
@@ -234,4 +260,16 @@ async def test_a_warm_pod_in_a_crash_loop_is_replaced(bed, cluster):
     await warm(pool)
     cluster.pod.is_crash_looping = True
     await warm(pool)
-    assert not cluster.pod.is_crash_looping and pool.end_counts[EndReason.DIED] == 1
+    assert not cluster.pod.is_crash_looping and pool.end_counts[EndReason.NOT_READY] == 1
+
+
+@on_new
+async def test_a_turn_outlasts_a_crash_loop(bed, cluster):
+    """Kubernetes reports one from a container's second restart on, and starts it again."""
+    pool = bed.pool(cluster.backend())
+    turn = await pool.acquire(*PAIR)
+    cluster.pod.is_crash_looping = True
+    await tidy(pool)
+    with pytest.raises(NotReadyError, match="crash loop"):
+        await pool.acquire(*PAIR)
+    assert turn.holds() and cluster.pod.requests_left is None

@@ -10,8 +10,9 @@ import re
 from pathlib import Path
 from typing import Any, Sequence
 
-# An address on the network, ssh as a wrapper, or one of Podman's ways to another machine.
-_REMOTE = re.compile(r"\b(tcp|ssh)(://|\s)|:\d+(\s|$)|-remote\b|--connection\b")
+# ssh as a wrapper, or one of Podman's ways to another machine.
+_REMOTE = re.compile(r"\bssh\s|-remote\b|\s-r\b|--connection\b")
+_SOCKET = re.compile("$|unix://|npipe://|fd://")
 
 
 def has_local_engine(docker: Sequence[str]) -> bool:
@@ -19,15 +20,17 @@ def has_local_engine(docker: Sequence[str]) -> bool:
     if os.getenv("CONTAINER_CONNECTION"):
         return False
     hosts = [os.getenv("DOCKER_HOST", ""), os.getenv("CONTAINER_HOST", "")]
+    hosts += re.findall(r"\s(?:--host|--url|-H)[=\s]?(\S+)", " ".join(docker))
     context = _option(docker, "--context|-c") or os.getenv("DOCKER_CONTEXT")
     context = context or str(_read_config(docker).get("currentcontext") or "default")
     if context != "default":
         digest = hashlib.sha256(os.fsencode(context)).hexdigest()
         try:
-            hosts.append(_read(docker, f"contexts/meta/{digest}/meta.json"))
-        except OSError:  # such as a context of another user, under sudo
+            meta = json.loads(_read(docker, f"contexts/meta/{digest}/meta.json"))
+            hosts.append(meta["Endpoints"]["docker"]["Host"])
+        except (OSError, ValueError, KeyError):  # such as a context of another user, under sudo
             return False
-    return not _REMOTE.search(" ".join([*docker, *hosts]))
+    return all(map(_SOCKET.match, hosts)) and not _REMOTE.search(" ".join(docker))
 
 
 def read_proxies(docker: Sequence[str]) -> dict[str, dict[str, Any]]:

@@ -11,7 +11,7 @@ import contextlib
 import enum
 import itertools
 from collections import OrderedDict
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
 
 from tenure import TenureError, aio, now_ns
@@ -79,6 +79,11 @@ class Entry:
 
     def is_for(self, found: Instance | None) -> bool:
         return found is not None and found.incarnation == self.instance.incarnation
+
+    def take_fence(self, found: Instance | None) -> None:
+        """After a break of the lease, the entry may stand for a successor without incarnation."""
+        if found is not None and found.fence is not None and self.is_for(found):
+            self.instance = replace(self.instance, fence=found.fence)
 
     def fits(self, spec: Spec) -> bool:
         """False if it is known to have been created with another specification."""

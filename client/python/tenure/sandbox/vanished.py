@@ -1,11 +1,11 @@
-"""Stops the sandboxes that have vanished, because parts of them may be left at the backend, such
-as the Service of an evicted Pod.
+"""Removes what vanished sandboxes have left at the backend, such as the Service of an evicted Pod.
 
-A pool looks after each incarnation that it has seen, in a list or as its own, and that the backend
-no longer lists. So it does not matter who owned the sandbox, or whether anybody did. A finished
-stop releases the ready record, so an incarnation that still has one needs its stop.
+A pool looks after each sandbox that it has seen, in a list or as its own, and that the backend no
+longer lists. So it does not matter who owned the sandbox, or whether anybody did. A finished stop
+releases the ready record, so a sandbox that still has one may have remains.
 
-A sandbox without an incarnation gets none, because a late stop would remove its successor.
+Only a backend with ``remove_remains`` is asked. A plain ``stop`` could destroy a sandbox that has
+only left the list, such as a container that somebody has renamed to keep it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Sequence
 
 from tenure import State, TenureError, aio
 from tenure.sandbox import _log
-from tenure.sandbox.backend import NO_INCARNATION, Instance
+from tenure.sandbox.backend import BoundedBackend, Instance
 from tenure.sandbox.handover import batches
 from tenure.sandbox.health import ready_key
 from tenure.sandbox.registry import Registry
@@ -31,20 +31,19 @@ class VanishedSweep:
     _client: aio.Client
     _registry: Registry
     _stopper: Stopper
+    _backend: BoundedBackend
     _listed: dict[str, Instance] = field(default_factory=dict)
     _missing: dict[str, Instance] = field(default_factory=dict)
 
     def observe(self, listed: Sequence[Instance]) -> None:
-        seen = self._missing | self._listed | self._registry.take_dropped()
-        self._listed = {instance.id: instance for instance in listed}
-        self._missing = {
-            key: instance
-            for key, instance in seen.items()
-            if key not in self._listed and instance.incarnation != NO_INCARNATION
-        }
+        seen, self._listed = self._missing | self._listed, {one.id: one for one in listed}
+        self._missing = {key: one for key, one in seen.items() if key not in self._listed}
 
     async def stop_all(self, places: asyncio.Semaphore) -> None:
         """The next call repeats what fails."""
+        self._missing |= self._registry.take_dropped()
+        if not self._backend.leaves_remains:
+            self._missing.clear()
         with contextlib.suppress(TenureError):
             await asyncio.gather(*(self._stop(one, places) for one in await self._find_due()))
 

@@ -106,7 +106,7 @@ async def wait_ready(request: Request, rollback: Rollback, entry: Entry) -> Read
     request.step, timeout_ms = "the sandbox to become ready", pool.config.ready_timeout_ms
     deadline_ns = now_ns() + timeout_ms * NS_PER_MS
     failure: BackendError | None = None
-    while entry.instance.health is Health.STARTING and now_ns() < deadline_ns:
+    while _may_become_ready(entry.instance) and now_ns() < deadline_ns:
         await request.pause()
         try:
             found, failure = await pool.health.find(request.id), None
@@ -128,6 +128,8 @@ async def wait_ready(request: Request, rollback: Rollback, entry: Entry) -> Read
     problem = f"was not ready within {timeout_ms} ms"
     if health is Health.DEAD:
         problem = "exited during start-up"
+    elif entry.instance.is_crash_looping:
+        problem = "crashes again and again"
     reason = str(failure or await pool.backend.explain(entry.instance))
     if not is_new and failure is None:
         if await pool.stopper.try_stop(entry, EndReason.NOT_READY, Entry.is_idle):
@@ -136,3 +138,7 @@ async def wait_ready(request: Request, rollback: Rollback, entry: Entry) -> Read
             return Readiness.TRY_AGAIN
     rollback.note_reason(EndReason.NOT_READY)
     raise NotReadyError(f"sandbox {request.id} {problem}" + (reason and f": {reason}"))
+
+
+def _may_become_ready(instance: Instance) -> bool:
+    return instance.health is Health.STARTING and not instance.is_crash_looping
