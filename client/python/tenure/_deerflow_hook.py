@@ -1,7 +1,7 @@
-"""Runs a function as soon as the program has imported DeerFlow.
+"""Runs a function that imports DeerFlow, but no sooner than the program can bear it.
 
-``install()`` may run from a .pth file, while Python starts. It must not import DeerFlow there:
-DeerFlow would miss its .env file, and Python would ignore any error and run the program.
+``install()`` may run from a .pth file, before the main program has begun. DeerFlow would then miss
+its .env file, and Python would ignore any error and run the program.
 """
 
 from __future__ import annotations
@@ -13,29 +13,29 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
-_PACKAGE = "deerflow"  # Only its modules move.
 
-
-def after_import(action: Callable[[], None]) -> None:
-    """Calls ``action`` now if DeerFlow is imported. Otherwise the import calls it, and fails with
-    its error. It takes the place of an earlier action that still waits."""
+def run_when_safe(action: Callable[[], None], packages: Sequence[str]) -> None:
+    """Calls ``action`` now if the main program runs from a file, or has imported one of the
+    packages. Otherwise the import of each package calls it, and fails with its error. It takes the
+    place of an earlier action that still waits."""
     sys.meta_path[:] = [one for one in sys.meta_path if not isinstance(one, _Finder)]
-    if _PACKAGE in sys.modules:
+    if hasattr(sys.modules["__main__"], "__file__") or sys.modules.keys() & packages:
         action()
     else:
-        sys.meta_path.insert(0, _Finder(action))
+        sys.meta_path.insert(0, _Finder(action, packages))
 
 
 class _Finder(importlib.abc.MetaPathFinder):
-    """Lets the other finders find the package, and wraps its loader."""
+    """Lets the other finders find a package, and wraps its loader."""
 
-    def __init__(self, action: Callable[[], None]) -> None:
+    def __init__(self, action: Callable[[], None], packages: Sequence[str]) -> None:
         self._action = action
+        self._packages = packages
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if name != _PACKAGE:
+        if name not in self._packages:
             return None
         others = (one for one in sys.meta_path if one is not self and hasattr(one, "find_spec"))
         spec = next(filter(None, (one.find_spec(name, path, target) for one in others)), None)

@@ -28,7 +28,7 @@ ANNOUNCEMENT = "sandbox ownership is in Tenure"
 PROGRAMS = {
     "gateway": "import app.gateway.app" if "TENURE_TEST_DEERFLOW" in os.environ else
                "import tenure.deerflow; tenure.deerflow.install_extension(None, None)",
-    "script": "import tenure.deerflow; tenure.deerflow.install(); import deerflow",
+    "script": "__file__ = 'script.py'; import tenure.deerflow; tenure.deerflow.install()",
 }
 
 
@@ -139,7 +139,7 @@ def test_change_stops_a_program_that_a_pth_file_has_prepared(copy):
     (copy.directory / "tenure.pth").write_text(re.search(r"`(import os;.*?)`", manual)[1])
     renamed_class(copy)
     done = copy.start("import os, site; os.environ['USE_TENURE'] = '1'; site.addsitedir('.'); "
-                      "print('started'); import deerflow; print('imported')")
+                      "print('started'); import deerflow.community.aio_sandbox; print('imported')")
     assert done.stdout == "started\n" and "upgrade the package" in done.stderr, done.stderr
 
 
