@@ -187,10 +187,25 @@ async def test_the_records_have_the_names_that_earlier_pools_have_stored(bed, cl
 @on_both
 async def test_a_pod_whose_service_is_gone_stays(bed, cluster):
     pool = bed.pool(cluster.backend())
-    await warm(pool)
+    turn = await warm(pool)
     cluster.service = None
     await tidy(pool)
     assert cluster.pod.requests_left is None
+    assert await pool._client.owner(f"ready/{turn.id}/no-incarnation")
+
+
+@on_new
+async def test_the_service_of_a_later_pod_is_not_deleted_by_name(bed, cluster):
+    backend, other = cluster.backend(), bed.pool(cluster.backend())
+    old = await warm(other)
+    await other.destroy(*PAIR)
+    await warm(other)
+    await backend.list()
+    cluster.pod, cluster.late = None, []
+    with pytest.raises(BackendError):
+        await backend.remove_remains(old.instance)
+    assert cluster.late[0].endswith(f"pod_uid={cluster.service}")
+    cluster.late = None
 
 
 @on_new
