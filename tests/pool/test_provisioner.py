@@ -116,7 +116,7 @@ def life_cycle(bed):
     check(uid_in_turn(first, "alice", "chat") == uid_in_turn(second, "alice", "chat") == uid,
           "the sandbox was not reused")
     api.fails_to_read_pods = True
-    check(uid_in_turn(first, "alice", "chat") == uid, "an error of the API has replaced it")
+    check(uid_in_turn(second, "alice", "chat") == uid, "an error of the API has replaced it")
     api.fails_to_read_pods = False
     check(api.created_count == 2, "one Pod for DeerFlow's gateway and one for the pool")
 
