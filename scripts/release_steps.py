@@ -5,7 +5,8 @@ that for the steps below it. The full name of a step, such as `sim/faults`, runs
 Logs and results stay in build/check-release/COMMIT. With uncommitted changes no result is kept.
 
 A seeded step begins at a seed that depends on the commit, so each release plays new seeds.
-A step cannot run if the machine lacks what it needs. TENURE_DEERFLOW names a checkout of DeerFlow.
+A step cannot run if the machine lacks what it needs. TENURE_DEERFLOW_MAIN and
+TENURE_DEERFLOW_RELEASE name checkouts of DeerFlow's main and of its latest release.
 TENURE_PEERS has the benchmarks' options `--etcd PATH --redis PATH`. Give the newest versions, or
 else the page compares Tenure with Debian's older ones.
 The last line is `N passed, N failed, N skipped`; the exit code is 0 only if all steps have passed.
@@ -13,6 +14,7 @@ The last line is `N passed, N failed, N skipped`; the exit code is 0 only if all
 import argparse
 import contextlib
 import dataclasses
+import functools
 import math
 import os
 import pathlib
@@ -67,9 +69,9 @@ def engine() -> str:
     return "" if done.returncode == 0 else "needs Docker, and `docker info` fails"
 
 
-def deerflow() -> str:
-    has_checkout = os.path.isdir(os.environ.get("TENURE_DEERFLOW", ""))
-    return "" if has_checkout else "needs a checkout of DeerFlow in TENURE_DEERFLOW"
+def deerflow(variable: str) -> str:
+    has_checkout = os.path.isdir(os.environ.get(variable, ""))
+    return "" if has_checkout else f"needs a checkout of DeerFlow in {variable}"
 
 
 def first_seed(commit: str) -> int:
@@ -84,9 +86,19 @@ def simulator_steps(seed: int) -> Iterator[Step]:
                    f"tests/sim/run {mode} {count} {seed}", (), ("release", "sim", "keeper_sim"))
 
 
+def deerflow_steps(version: str, seed: int) -> Iterator[Step]:
+    variable = f"TENURE_DEERFLOW_{version.upper()}"
+    checkout, need, debug = f'"${variable}"', functools.partial(deerflow, variable), ("dev", "all")
+    yield Step(f"deerflow/{version}/suites", 35, f"tests/deerflow/run {checkout} --seed {seed}",
+               (root, need), debug)
+    yield Step(f"deerflow/{version}/pool", 1,
+               f"tests/strict tests/pool -k provisioner --rounds long --deerflow={checkout}",
+               (need,), debug)
+
+
 def all_steps(seed: int) -> list[Step]:
     """The benchmarks come last, since they rewrite their page."""
-    debug, checkout = ("dev", "all"), '"$TENURE_DEERFLOW"'
+    debug = ("dev", "all")
     return [
         Step("all", 160, "scripts/check --all --require engine", (root, engine)),
         *(Step(f"package/{name}", minutes, f"scripts/check --long package/release_{name}", (root,))
@@ -116,11 +128,8 @@ def all_steps(seed: int) -> list[Step]:
         *(Step(f"mutants/{group}", minutes, f"tests/mutants/run {group}", (root,), debug)
           for group, minutes in (("core", 30), ("disk", 4), ("clients", 7), ("python", 3))),
         Step("fuzz", 12, "tests/fuzz/run 1"),
-        Step("deerflow/suites", 35, f"tests/deerflow/run {checkout} --seed {seed}",
-             (root, deerflow), debug),
-        Step("deerflow/provisioner", 1,
-             f"tests/strict tests/pool -k provisioner --rounds long --deerflow={checkout}",
-             (deerflow,), debug),
+        *deerflow_steps("main", seed),
+        *deerflow_steps("release", seed),
         Step("bench/bounds", 20, "tests/bench/run bounds", (root, engine), debug),
         Step("bench/crowds", 20, "tests/bench/run crowds", (root,)),
         Step("bench/page", 35, "tests/bench/run $TENURE_PEERS", (root,)),
@@ -216,7 +225,7 @@ def main(steps: Sequence[Step]) -> int:
     if options.list:
         for step in chosen:
             result = results.of(step).partition(":")[0]
-            print(f"{step.name:21} {step.minutes:3} min  {result:24} {step.command}")
+            print(f"{step.name:23} {step.minutes:3} min  {result:24} {step.command}")
         # Scripts take each line of standard output for a step.
         print(f"{sum(step.minutes for step in chosen)} minutes in all", file=sys.stderr)
         return 0

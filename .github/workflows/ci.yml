@@ -1,6 +1,6 @@
-# Runs `.ci/run` on each change, `scripts/check --all` each night, and the steps of
-# `scripts/check --release` each week. A version's tag builds a release once the first two have
-# passed. It publishes nothing: CONTRIBUTING.md has those steps.
+# Runs `.ci/run` on each change, `scripts/check --all` and DeerFlow's suites each night, and the
+# other steps of `scripts/check --release` each week. A version's tag builds a release once the
+# first three have passed. It publishes nothing: CONTRIBUTING.md has those steps.
 name: CI
 
 on:
@@ -79,6 +79,54 @@ jobs:
         uses: actions/upload-artifact@v4
         with: {name: logs, path: build/check}
 
+  # DeerFlow has no stable interface for a store, so any of its commits can break the plugin.
+  deerflow:
+    if: >-
+      github.ref_type == 'tag' ||
+      github.event.schedule == '17 2 * * *' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix: {version: [main, release]}
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    container:
+      image: debian:bookworm
+      options: --init --privileged --volume /var/lib/docker
+    env: {DOCKER_HOST: "unix:///run/tests-docker.sock", VERSION: "${{ matrix.version }}"}
+    steps:
+      - name: Install git, Python, Compose and the engine that it recommends
+        run: |
+          apt-get update
+          apt-get install -y --install-recommends ca-certificates git python3 docker-compose
+          git config --system --add safe.directory "*"
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: actions/checkout@v4
+        with: {repository: bytedance/deer-flow, ref: main, fetch-depth: 0, path: build/deer-flow}
+      - if: matrix.version == 'release'
+        working-directory: build/deer-flow
+        run: git checkout "$(git tag --sort=-version:refname | grep -E -m 1 '^v[0-9.]+$')"
+      - run: apt-get install -y libatomic1 # for Node.js
+      - uses: actions/setup-node@v4
+        with: {node-version: 26}
+      - uses: astral-sh/setup-uv@v6
+      - name: Install DeerFlow's dependencies, and put its source on their path
+        working-directory: build/deer-flow/backend
+        run: |
+          uv sync --locked --no-install-workspace --python 3.12 --extra redis --extra postgres
+          uv pip install msgpack
+          ls -d "$PWD"/packages/*/ >.venv/lib/python3.12/site-packages/deerflow.pth
+      - name: Run the suites
+        run: |
+          dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
+          timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
+          export TENURE_DEERFLOW_MAIN="$PWD/build/deer-flow"
+          export TENURE_DEERFLOW_RELEASE="$PWD/build/deer-flow"
+          scripts/check --release "deerflow/$VERSION"
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with: {name: "deerflow-${{ matrix.version }}", path: build/check-release}
+
   # The next Python, and the newest release of each library. A failure holds up no release.
   next:
     if: github.event.schedule == '17 2 * * *' || github.event_name == 'workflow_dispatch'
@@ -147,8 +195,7 @@ jobs:
       - run: cmake --preset clang && cmake --build --preset clang
       - run: cmake --preset release -DTENURE_TESTS=OFF && cmake --build --preset release
 
-  # `all` and the bounds run each night. The other benchmarks need a quiet machine, and DeerFlow's
-  # suites its checkout.
+  # `all`, DeerFlow's suites and the bounds run each night. The other benchmarks need a quiet machine.
   list-steps:
     if: github.event.schedule == '47 6 * * 6' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
@@ -204,7 +251,7 @@ jobs:
 
   release:
     if: github.ref_type == 'tag'
-    needs: [ci, all]
+    needs: [ci, all, deerflow]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # For the Debian packages. The static programs get Debian 13's libraries on any builder.

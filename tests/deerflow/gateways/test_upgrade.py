@@ -29,6 +29,11 @@ project = {name = "deer-flow", version = "0", requires-python = ">=3.12"}
 dependency-groups = {extensions = []}
 tool.uv.default-groups = ["extensions"]
 """
+# DeerFlow's command, which its environment lacks if DeerFlow runs from its source.
+COMMAND = f"""#!{sys.executable}
+from deerflow.tui.cli import main
+raise SystemExit(main())
+"""
 # The project must have msgpack itself, so the program imports it before it adds DeerFlow's path.
 LOAD = f"""
 import msgpack, site
@@ -57,7 +62,9 @@ def variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
             f'no-index = true\nfind-links = ["http://127.0.0.1:{server.server_port}/"]\n')
         # Newer versions of uv build no environment on the Python of another, so they need its base.
         python = Path(sys.executable)
-        yield {"PATH": f"{python.parent}:{python.resolve().parent}:{os.environ['PATH']}",
+        (folder / "deerflow").write_text(COMMAND)
+        (folder / "deerflow").chmod(0o755)
+        yield {"PATH": f"{folder}:{python.parent}:{python.resolve().parent}:{os.environ['PATH']}",
                "XDG_CONFIG_HOME": str(folder), "UV_CACHE_DIR": str(folder / "cache"),
                "PYTHONPYCACHEPREFIX": sys.pycache_prefix or ""}
         server.shutdown()
