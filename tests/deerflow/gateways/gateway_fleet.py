@@ -95,7 +95,7 @@ class Fleet(contextlib.ExitStack):
             self.provisioner = self.enter_context(Provisioner())
             self.config = configuration(self.way, self.enter_context(Model()), sandbox or {
                 "provisioner_url": self.provisioner.url, "provisioner_api_key": "$GATEWAY_NAME"})
-            self.config_path = folder / "config.yaml"
+            self.config_path, self.keep_path = folder / "config.yaml", folder / "keep-idle"
             self.configure()
             (folder / "extensions.json").write_text("{}")
             _, database = self.enter_context(postgresql())
@@ -103,7 +103,7 @@ class Fleet(contextlib.ExitStack):
                 **os.environ, "PATH": f"{os.environ['TENURE_BUILD']}:{os.environ['PATH']}",
                 "PYTHONPATH": f".:{HERE}:{os.environ['PYTHONPATH']}",
                 "DEER_FLOW_PROJECT_ROOT": CHECKOUT, "DEER_FLOW_HOME": folder / "home",
-                "DEER_FLOW_CONFIG_PATH": self.config_path,
+                "DEER_FLOW_CONFIG_PATH": self.config_path, "KEEP_IDLE": self.keep_path,
                 "DEER_FLOW_EXTENSIONS_CONFIG_PATH": folder / "extensions.json",
                 "DEER_FLOW_AUTH_DISABLED": "1", "AUTH_JWT_SECRET": os.urandom(32).hex(),
                 "DATABASE_URL": f"postgresql://postgres@/postgres?host={database}",
@@ -133,6 +133,16 @@ class Fleet(contextlib.ExitStack):
         for gateway in [gateway.start() for gateway in others]:
             gateway.wait_healthy()
         return self
+
+    @contextlib.contextmanager
+    def keeping_idle(self):
+        """For users who return to their sandboxes. On a busy machine, a gateway's first turn alone
+        can take longer than IDLE_S, which stands for DeerFlow's ten minutes."""
+        self.keep_path.touch()
+        try:
+            yield
+        finally:
+            self.keep_path.unlink()
 
     def print_logs(self):
         for gateway in self.gateways:

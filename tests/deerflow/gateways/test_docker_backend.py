@@ -59,11 +59,12 @@ def test_containers_outlive_their_gateways_and_are_reaped(image):
     with Fleet(Plugin, image=image, mounts=mounts) as fleet:
         fleet.callback(fleet.print_logs)
         stopped, killed, survivor = fleet.start().gateways
-        moving, idle, orphan, other = ended_turns([stopped, stopped, killed, survivor])
-        assert running() == {moving.sandbox, idle.sandbox, orphan.sandbox, other.sandbox}
-        killed.kill()
-        turn = Turn(survivor, moving.thread, commands=None).begun()
-        stopped.stop()
+        with fleet.keeping_idle():
+            moving, idle, orphan, other = ended_turns([stopped, stopped, killed, survivor])
+            assert running() == {moving.sandbox, idle.sandbox, orphan.sandbox, other.sandbox}
+            killed.kill()
+            turn = Turn(survivor, moving.thread, commands=None).begun()
+            stopped.stop()
         wait_until(lambda: idle.sandbox not in running(), "a stop tears the gateway's sandbox down")
         fleet.way.kill_leader(fleet.gateways)
         fleet.wait_reaped(lambda: orphan.sandbox in running())

@@ -38,11 +38,12 @@ def test_gateways_name_their_store_before_their_first_turn(fleet):
 
 def test_killed_leader(fleet):
     turns = dict(zip(fleet.gateways, long_turns(fleet.gateways)))
-    warm = ended_turns(fleet.gateways)
-    turns.pop(fleet.way.kill_leader(fleet.gateways), None)
-    returns = {old: Turn(gateway, old.thread) for old, gateway in zip(warm, reversed(turns))}
-    for old, new in returns.items():
-        assert new.served().sandbox == old.sandbox
+    with fleet.keeping_idle():
+        warm = ended_turns(fleet.gateways)
+        turns.pop(fleet.way.kill_leader(fleet.gateways), None)
+        returns = {old: Turn(gateway, old.thread) for old, gateway in zip(warm, reversed(turns))}
+        for old, new in returns.items():
+            assert new.served().sandbox == old.sandbox
     for turn in turns.values():
         turn.served()
     fleet.wait_reaped()
@@ -66,9 +67,10 @@ def test_rolling_restart(fleet):
     """A user moves on just before its gateway stops. That gateway has not renewed since, and so
     still counts the sandbox among those that it must tear down."""
     for number, gateway in enumerate(fleet.gateways, 1):
-        moving, idle = ended_turns([gateway, gateway])
-        turn = Turn(fleet.gateways[number % 3], moving.thread, commands=None).begun()
-        gateway.stop()
+        with fleet.keeping_idle():
+            moving, idle = ended_turns([gateway, gateway])
+            turn = Turn(fleet.gateways[number % 3], moving.thread, commands=None).begun()
+            gateway.stop()
         assert fleet.provisioner.stopped_by.get(idle.sandbox) == gateway.name
         fleet.way.restart_node(number)
         gateway.start().wait_healthy()

@@ -138,23 +138,26 @@ class Distant(Plugin):
 
 
 def users_turns(gateways, end_s):
-    """One user's turns, at each gateway in turn. Returns whether each had a sandbox."""
+    """One user's turns, at each gateway in turn."""
     turns = [Turn(gateways[0]).end()]
     while time.monotonic() < end_s:
         turns.append(Turn(gateways[len(turns) % len(gateways)], turns[0].thread).end())
-    return [turn.sandbox is not None for turn in turns]
+    return turns
 
 
 @pytest.mark.parametrize("kind, kills", [(Distant, False), (NetworkPort, True)],
                          ids=["distant", "leader_kills"])
 def test_lesser_fault_fails_no_turn(kind, kills):
     with Fleet(kind) as fleet, ThreadPoolExecutor(3) as pool:
+        fleet.callback(fleet.print_logs)
         gateways, end_s = fleet.start().gateways, time.monotonic() + 40
-        users = [pool.submit(users_turns, gateways, end_s) for _ in range(3)]
-        while kills and time.monotonic() < end_s:
-            time.sleep(max(0, 5 - seconds_of(fleet.way.kill_leader, gateways)))
-        served = [one for user in users for one in user.result()]
-        print(f"{kind.__name__}: {served.count(False)} of {len(served)} turns had no sandbox")
-        assert all(served)
+        with fleet.keeping_idle():
+            users = [pool.submit(users_turns, gateways, end_s) for _ in range(3)]
+            while kills and time.monotonic() < end_s:
+                time.sleep(max(0, 5 - seconds_of(fleet.way.kill_leader, gateways)))
+            turns = [user.result() for user in users]
+        print(f"{kind.__name__}: {sum(map(len, turns))} turns")
+        for of_user in turns:
+            assert len({turn.served().sandbox for turn in of_user}) == 1
         assert not any("Tenure does not answer" in gateway.log() for gateway in gateways)
         wait_until(lambda: not fleet.provisioner.running(), "no sandbox is left", 60)
