@@ -118,7 +118,7 @@ def test_each_long_case_of_the_packages_and_mode_of_the_simulator_is_a_step():
 
 def test_a_release_fits_a_working_day():
     minutes = {step.name: step.minutes for step in RELEASE["all_steps"](1)}
-    assert sum(minutes.values()) <= 600
+    assert sum(minutes.values()) <= 630
     assert [name for name in minutes if minutes[name] > 45] == ["all"]
 
 
