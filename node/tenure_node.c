@@ -384,7 +384,10 @@ static void on_error(void *ctx, const struct log_line *line)
     node->why_status = STATUS_OK;
     for (unsigned i = 0; i < line->field_count; i++) {
         const struct log_field *field = &line->fields[i];
-        for (enum status st = 0; strcmp(field->name, "status") == 0 && st < STATUS_COUNT; st++) {
+        if (strcmp(field->name, "status") != 0) {
+            continue;
+        }
+        for (enum status st = 0; st < STATUS_COUNT; st++) {
             if (slice_equal(field->text, slice_text(status_name(st)))) {
                 node->why_status = st;
             }
