@@ -143,6 +143,24 @@ def test_change_stops_a_program_that_a_pth_file_has_prepared(copy):
     assert done.stdout == "started\n" and "upgrade the package" in done.stderr, done.stderr
 
 
+def test_waiting_install_covers_a_program_that_imports_only_the_store(copy):
+    package = deerflow_shape.redis_module().__package__
+    done = copy.start(
+        "import tenure.deerflow; tenure.deerflow.install()\n"
+        f"from {package}.redis import {CLASS}\n"
+        f"{CLASS}(owner_id='A', redis_url='redis://127.0.0.1:1/0', ttl_seconds=1)")
+    assert "redis_url must be tenure+unix" in done.stderr, done.stderr
+
+
+def test_waiting_install_stops_a_second_try_too(copy):
+    renamed_class(copy)
+    done = copy.start(
+        "import contextlib, tenure.deerflow; tenure.deerflow.install()\n"
+        f"with contextlib.suppress(Exception): import {deerflow_shape.PROVIDER}\n"
+        f"import {deerflow_shape.redis_module().__name__}")
+    assert "upgrade the package tenure" in done.stderr, done.stderr
+
+
 def test_gateway_with_a_url_of_redis_does_not_start(copy):
     done = copy.start(PROGRAMS["gateway"], "redis://127.0.0.1:1/0")
     assert done.returncode != 0 and "redis_url must be tenure+unix" in done.stderr, done.stderr
