@@ -195,6 +195,19 @@ async def test_a_pod_whose_service_is_gone_stays(bed, cluster):
 
 
 @on_new
+async def test_an_unbound_service_goes_although_an_earlier_one_was_bound(bed, cluster):
+    backend, other = cluster.backend(), bed.pool(cluster.backend())
+    await warm(other)
+    await backend.list()
+    await other.destroy(*PAIR)
+    await warm(other)
+    cluster.service = ""
+    (listed,) = await backend.list()
+    cluster.pod = None
+    assert await backend.remove_remains(listed) and cluster.service is None
+
+
+@on_new
 async def test_the_service_of_a_later_pod_is_not_deleted_by_name(bed, cluster):
     backend, other = cluster.backend(), bed.pool(cluster.backend())
     old = await warm(other)
