@@ -1,8 +1,11 @@
 """The steps before a release, and what runs them: `scripts/check --release [--list] [NAME...]`.
 
-Without a NAME it runs each step that has not passed for this commit yet. A NAME such as `sim` does
+Without a NAME it runs each step that has not passed for this version yet. A NAME such as `sim` does
 that for the steps below it. The full name of a step, such as `sim/faults`, runs it in any case.
-Logs and results stay in build/check-release/COMMIT. With uncommitted changes no result is kept.
+Logs and results stay in build/check-release/VERSION. With uncommitted changes no result is kept.
+
+A result outlasts later commits, so that one fix does not discard hours of results. --list shows the
+commit of each, and how many files of code have changed since. Run a step again if it tests those.
 
 A seeded step begins at a seed that depends on the commit, so each release plays new seeds.
 A step cannot run if the machine lacks what it needs. TENURE_DEERFLOW_MAIN and
@@ -34,6 +37,11 @@ SECONDS_PER_SEED = {
     "faults": 1.7, "formation": 0.5, "keeper": 0.00025, "limits": 1.1, "orders": 1.6, "pauses": 1.6,
     "queues": 1.8, "reads": 2.5, "replay": 2.4, "stops": 0.8, "trouble": 0.5, "unequal": 0.8,
 }
+
+# The parts of scripts/check, with their minutes.
+PARTS = {"builds": 15, "pure": 25, "real": 10, "sanitizers": 10, "own_core": 20, "static": 8,
+         "counts": 5, "openssl_4": 5, "pythons": 10}
+ENGINE_PARTS = {"engine": 25, "containers": 20}
 
 Need = Callable[[], str]  # returns what the machine lacks, or an empty string
 
@@ -100,7 +108,14 @@ def all_steps(seed: int) -> list[Step]:
     """The benchmarks come last, since they rewrite their page."""
     debug = ("dev", "all")
     return [
-        Step("all", 160, "scripts/check --all --require engine", (root, engine)),
+        Step("all", 60, "scripts/check --all", (root, engine)),
+        *(Step(f"part/{name}", minutes, f"scripts/check --part {name}",
+               (root, engine) if name in ENGINE_PARTS else (root,))
+          for name, minutes in (PARTS | ENGINE_PARTS).items()),
+        *(Step(f"container/{name}", 5, f"scripts/check --long container/{name}", (root, engine))
+          for name in ("move", "upgrade", "redis")),
+        *(Step(f"fresh/{name}", 15, f"scripts/check --long fresh/{name}", (root, engine))
+          for name in ("bookworm", "trixie")),
         *(Step(f"package/{name}", minutes, f"scripts/check --long package/release_{name}", (root,))
           for name, minutes in (("glibcs", 6), ("kernel", 3), ("service", 2), ("twice", 5))),
         Step("package/dockerfile", 5, "scripts/check --long package/release_dockerfile",
@@ -142,12 +157,22 @@ def git(*arguments: str) -> str:
     return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True).strip()
 
 
+def changes_since(commit: str) -> str:
+    try:
+        changed = git("diff", "--name-only", commit, "--", ":!*.md", ":!docs").splitlines()
+    except subprocess.CalledProcessError:
+        return "that commit is gone"
+    return f"{len(changed)} changed in the code" if changed else "the same code"
+
+
 class Results:
-    """The result of each step at the checkout's commit. A step that was interrupted has none."""
+    """The last result of each step for this version. A step that was interrupted has none."""
 
     def __init__(self) -> None:
         self.commit = git("rev-parse", "HEAD")
-        self.directory = ROOT / "build/check-release" / self.commit
+        project = (ROOT / "CMakeLists.txt").read_text("utf-8")
+        (version,) = re.findall(r"project\(tenure VERSION (\S+)", project)
+        self.directory = ROOT / "build/check-release" / version
 
     def path(self, step: Step, suffix: str) -> pathlib.Path:
         return self.directory / f"{step.name.replace('/', '_')}.{suffix}"
@@ -157,7 +182,11 @@ class Results:
 
     def of(self, step: Step) -> str:
         path = self.path(step, "result")
-        return path.read_text("utf-8") if path.exists() else "not run"
+        if not path.exists():
+            return "not run"
+        commit, result = path.read_text("utf-8").split(" ", 1)
+        state, colon, detail = result.partition(":")
+        return f"{state} at {commit[:8]} ({changes_since(commit)}){colon}{detail}"
 
     def run(self, step: Step) -> str:
         """Returns the result: `passed`, `failed` or `skipped`, and then a detail."""
@@ -170,7 +199,7 @@ class Results:
         lack = next(filter(None, (need() for need in step.needs)), "")
         result = f"skipped: {lack}" if lack else run_command(step.script(), self.path(step, "log"))
         if kept:
-            kept.write_text(result, "utf-8")
+            kept.write_text(f"{self.commit} {result}", "utf-8")
         return result
 
 
@@ -225,7 +254,7 @@ def main(steps: Sequence[Step]) -> int:
     if options.list:
         for step in chosen:
             result = results.of(step).partition(":")[0]
-            print(f"{step.name:23} {step.minutes:3} min  {result:24} {step.command}")
+            print(f"{step.name:23} {step.minutes:3} min  {result:58} {step.command}")
         # Scripts take each line of standard output for a step.
         print(f"{sum(step.minutes for step in chosen)} minutes in all", file=sys.stderr)
         return 0

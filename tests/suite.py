@@ -84,7 +84,7 @@ def pytest_configure(config):
     restore_signals()
     if (step := config.getoption("progress")) and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Progress(step))
-    # As the test preset `asan` has them.
+    # As the test presets have them.
     os.environ.setdefault("ASAN_OPTIONS", "detect_stack_use_after_return=1:strict_string_checks=1")
     os.environ.setdefault("UBSAN_OPTIONS", "print_stacktrace=1")
     os.environ["TENURE_BUILD"] = os.path.abspath(
@@ -120,7 +120,7 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("real")
         if item.path.is_relative_to(ROOT / "client"):
             item.add_marker("quick")
-        if item.get_closest_marker("quick") and item.path.parent.name in ("go", "holders"):
+        if item.get_closest_marker("quick") and item.path.parent.name in ("go", "holders", "tidy"):
             item.add_marker("slow")
         if item.path.parent.name == "holders":
             item.add_marker("own_core")

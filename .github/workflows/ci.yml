@@ -74,7 +74,7 @@ jobs:
         run: |
           dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
           timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
-          scripts/check --all --require engine
+          scripts/check --all
       - if: failure()
         uses: actions/upload-artifact@v4
         with: {name: logs, path: build/check}

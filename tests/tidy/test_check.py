@@ -33,12 +33,12 @@ def last_line_of(tree, arguments, results, code=0):
 
 
 @pytest.mark.parametrize("results, code, last_line", [
-    (PASSED, 0, "3 passed, 0 failed, 0 skipped"),
-    (PASSED, 1, "3 passed, 2 failed, 0 skipped"),
-    ("<testsuite/>", 0, "1 passed, 2 failed, 0 skipped"),
-    (None, 0, "1 passed, 2 failed, 0 skipped")], ids=["passes", "crashes", "empty", "silent"])
+    (PASSED, 0, "2 passed, 0 failed, 0 skipped"),
+    (PASSED, 1, "2 passed, 1 failed, 0 skipped"),
+    ("<testsuite/>", 0, "1 passed, 1 failed, 0 skipped"),
+    (None, 0, "1 passed, 1 failed, 0 skipped")], ids=["passes", "crashes", "empty", "silent"])
 def test_a_runner_that_has_not_run_to_its_end_fails(tmp_path, results, code, last_line):
-    assert last_line_of(tmp_path, ["--fast"], results, code) == last_line
+    assert last_line_of(tmp_path, ["--part", "counts"], results, code) == last_line
 
 
 @pytest.mark.parametrize("results, last_line", [

@@ -34,6 +34,7 @@ class Checkout:
         self.path = path
         (path / "scripts").mkdir()
         (path / "build").mkdir()
+        (path / "CMakeLists.txt").write_text("project(tenure VERSION 1.0.0 LANGUAGES C)\n")
         (path / ".gitignore").write_text("build\n")
         shutil.copy(ROOT / "scripts/release_steps.py", path / "scripts")
         self.git("init")
@@ -62,7 +63,7 @@ def checkout(tmp_path):
     return Checkout(tmp_path)
 
 
-def test_it_goes_on_where_it_stopped_for_the_same_commit(checkout):
+def test_it_goes_on_where_it_stopped_for_the_same_version(checkout):
     (checkout.path / "build/broken").touch()
     assert checkout.run("one", "group") == (1, ["one", "two", "three"])
     assert checkout.lines[-1] == "2 passed, 1 failed, 0 skipped"
@@ -70,7 +71,21 @@ def test_it_goes_on_where_it_stopped_for_the_same_commit(checkout):
     assert checkout.run("group") == (0, ["two"])
     assert checkout.run("group/three") == (0, ["three"])
     checkout.commit()
+    assert checkout.run("group") == (0, [])
+    (checkout.path / "CMakeLists.txt").write_text("project(tenure VERSION 1.1.0 LANGUAGES C)\n")
+    checkout.commit()
     assert checkout.run("group") == (0, ["two", "three"])
+
+
+def test_the_list_shows_a_results_commit_and_the_code_that_has_changed_since(checkout):
+    checkout.run("one")
+    commit = subprocess.check_output(["git", "rev-parse", "--short=8", "HEAD"], text=True,
+                                     cwd=checkout.path).strip()
+    for name, changes in (("README.md", "the same code"), ("fix.c", "1 changed in the code")):
+        (checkout.path / name).touch()
+        checkout.commit()
+        checkout.run("--list", "one")
+        assert f"passed in 0 min at {commit} ({changes})" in checkout.lines[0]
 
 
 def test_a_step_that_cannot_run_is_named_and_fails_the_command(checkout):
@@ -116,9 +131,15 @@ def test_each_long_case_of_the_packages_and_mode_of_the_simulator_is_a_step():
     assert cases and modes and [text for text in wanted if text not in commands] == []
 
 
-def test_a_release_fits_a_working_day():
+def test_each_part_of_the_check_is_a_step():
+    parts = re.findall(r"^part_(\w+)\(\)", (ROOT / "scripts/check").read_text("utf-8"), re.M)
+    steps = [step.name for step in RELEASE["all_steps"](1) if step.name.startswith("part/")]
+    assert sorted(steps) == sorted(f"part/{name}" for name in parts)
+
+
+def test_a_release_fits_twelve_hours():
     minutes = {step.name: step.minutes for step in RELEASE["all_steps"](1)}
-    assert sum(minutes.values()) <= 630
+    assert sum(minutes.values()) <= 720
     assert [name for name in minutes if minutes[name] > 45] == ["all"]
 
 
