@@ -74,8 +74,10 @@ def run(archive, tmp_path):
 
 
 def case_packed_classes_are_shared(run):
-    run("node", "-e", """const required = require("tenure-client");
-        import("tenure-client").then((imported) => {
+    """`require` runs while the import is under way, which an ES module would not allow."""
+    run("node", "-e", """const importing = import("tenure-client");
+        const required = require("tenure-client");
+        importing.then((imported) => {
           assert.deepStrictEqual({ ...imported }, { ...required });
           for (const name in required) assert.equal(required[name].name, name);
         });""")
