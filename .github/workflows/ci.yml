@@ -28,15 +28,15 @@ jobs:
         run: |
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0} # the compatibility tests build the previous release
       # Debian 12's Go and Node.js are too old for the clients.
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.27", cache: false}
       - run: apt-get install -y libatomic1 # for Node.js
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with: {node-version: 26}
-      - uses: mamba-org/setup-micromamba@v2 # for the other Pythons
+      - uses: mamba-org/setup-micromamba@v3 # for the other Pythons
         with: {init-shell: none}
       - run: .ci/run
 
@@ -57,18 +57,18 @@ jobs:
           apt-get update
           apt-get install -y --install-recommends ca-certificates git docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.27", cache: false}
-      - uses: actions/setup-java@v5
+      - uses: actions/setup-java@v6
         with: {distribution: temurin, java-version: "25"}
-      - uses: stCarolas/setup-maven@v5
+      - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
       - run: apt-get install -y libatomic1 # for Node.js
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with: {node-version: 26}
-      - uses: mamba-org/setup-micromamba@v2 # for OpenSSL 4 and the other Pythons
+      - uses: mamba-org/setup-micromamba@v3 # for OpenSSL 4 and the other Pythons
         with: {init-shell: none}
       - name: Run all tests
         run: |
@@ -76,7 +76,7 @@ jobs:
           timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
           scripts/check --all
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: {name: logs, path: build/check}
 
   # DeerFlow has no stable interface for a store, so any of its commits can break the plugin.
@@ -99,17 +99,17 @@ jobs:
           apt-get update
           apt-get install -y --install-recommends ca-certificates git python3 docker-compose
           git config --system --add safe.directory "*"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0}
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {repository: bytedance/deer-flow, ref: main, fetch-depth: 0, path: build/deer-flow}
       - if: matrix.version == 'release'
         working-directory: build/deer-flow
         run: git checkout "$(git tag --sort=-version:refname | grep -E -m 1 '^v[0-9.]+$')"
       - run: apt-get install -y libatomic1 # for Node.js
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with: {node-version: 26}
-      - uses: astral-sh/setup-uv@v6
+      - uses: astral-sh/setup-uv@v10.1.0
       - name: Install DeerFlow's dependencies, and put its source on their path
         working-directory: build/deer-flow/backend
         run: |
@@ -124,7 +124,7 @@ jobs:
           export TENURE_DEERFLOW_RELEASE="$PWD/build/deer-flow"
           scripts/check --release "deerflow/$VERSION"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: {name: "deerflow-${{ matrix.version }}", path: build/check-release}
 
   # The next Python, and the newest release of each library. A failure holds up no release.
@@ -138,9 +138,9 @@ jobs:
         run: |
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: apt-get install -y libatomic1 # for Node.js
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with: {node-version: 26}
       - run: scripts/setup --all && tests/python/matrix --tags next
 
@@ -159,16 +159,16 @@ jobs:
           apt-get update
           apt-get install -y --install-recommends ca-certificates git docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.27", cache: false}
-      - uses: actions/setup-java@v5
+      - uses: actions/setup-java@v6
         with: {distribution: temurin, java-version: "25"}
-      - uses: stCarolas/setup-maven@v5
+      - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
       - run: apt-get install -y libatomic1 # for Node.js
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with: {node-version: 26}
       - name: Run the tests that have bounds
         run: |
@@ -189,7 +189,7 @@ jobs:
         run: |
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0}
       - run: scripts/check
       - run: cmake --preset clang && cmake --build --preset clang
@@ -202,7 +202,7 @@ jobs:
     timeout-minutes: 10
     outputs: {names: "${{ steps.list.outputs.names }}"}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: list
         shell: bash # which fails if a command of the pipe does
         run: |
@@ -227,18 +227,18 @@ jobs:
           apt-get update
           apt-get install -y --install-recommends ca-certificates git python3 docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.27", cache: false}
-      - uses: actions/setup-java@v5
+      - uses: actions/setup-java@v6
         with: {distribution: temurin, java-version: "25"}
-      - uses: stCarolas/setup-maven@v5
+      - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
       - run: apt-get install -y libatomic1 # for Node.js
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with: {node-version: 26}
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with: {init-shell: none}
       - name: Run the step
         run: |
@@ -246,7 +246,7 @@ jobs:
           timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
           scripts/check --release "$STEP"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: {name: "step-${{ strategy.job-index }}", path: build/check-release}
 
   release:
@@ -261,7 +261,7 @@ jobs:
         run: |
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: scripts/release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: {name: release, path: build/dist}
