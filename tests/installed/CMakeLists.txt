@@ -9,12 +9,14 @@ add_dependencies(installed tenure tenured tenure-shared tenure-static tenure-nod
 
 # The embedded node's tests that need only its public headers, with the installed library.
 add_library(installed-bed OBJECT ../node/host_bed.c)
-target_link_libraries(installed-bed PUBLIC unit tenure-node fsm-base)
+target_link_libraries(installed-bed PUBLIC unit tenure-node fsm-base PkgConfig::UV)
 set(libraries ${PROJECT_SOURCE_DIR}/build/installed/prefix/${CMAKE_INSTALL_LIBDIR})
 foreach(name test_tenure_node test_tenure_node_crash test_tenure_node_failed
         test_tenure_node_forked test_tenure_node_host test_tenure_node_stop)
     add_executable(installed_${name} ../node/${name}.c)
     target_link_libraries(installed_${name} PRIVATE installed-bed)
+    # Some replace getaddrinfo, which the library must see.
+    set_target_properties(installed_${name} PROPERTIES C_VISIBILITY_PRESET default)
     add_dependencies(installed installed_${name})
     tenure_register(${name} COMMAND installed_${name})
     set_property(TEST installed/${name} PROPERTY ENVIRONMENT LD_LIBRARY_PATH=${libraries})
