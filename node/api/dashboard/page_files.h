@@ -1,4 +1,4 @@
-/* The files of node/api/dashboard/page, which page_files.cmake compiles into the program. */
+/* The files of node/api/dashboard/page, which page_files.c compiles into the program. */
 #ifndef NODE_API_DASHBOARD_PAGE_FILES_H_
 #define NODE_API_DASHBOARD_PAGE_FILES_H_
 
