@@ -44,12 +44,29 @@ done
 { cat headers.c && echo 'const void *const all[] = {' &&
     sed 's/.*/reinterpret_cast<const void *>(\&&),/' declared &&
     echo '}; const void *const *use() { return all; }'; } >user.cc
-for cxx in g++ clang++; do
-    if command -v "$cxx" >/dev/null; then
+for cxx in g++ clang++-22; do
+    command -v "$cxx" >/dev/null || continue
+    for standard in c++11 c++17; do
         # shellcheck disable=SC2086
-        "$cxx" -std=c++11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} $cflags \
+        "$cxx" -std=$standard -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} $cflags \
             -c user.cc -o user.o
         nm -u user.o | awk '$2 ~ /tenure/ {print $2}' | sort | diff declared - ||
             fail "< is declared, > is what $cxx looks for"
-    fi
+    done
+done
+
+# Ignoring whether a lease is held draws a warning, which a cast silences.
+compiles() { # STATEMENT COMPILER [FLAGS...]
+    printf '#include <tenure.h>\nvoid use(struct tenure_keeper *k) { %s; }\n' "$1" >use.c
+    shift
+    # shellcheck disable=SC2086
+    "$@" -Werror=unused-result $cflags -c use.c 2>said
+}
+holds='tenure_keeper_holds(k, "ns", "key")'
+for compiler in "cc -std=c23" "g++ -xc++ -std=c++17"; do
+    command -v "${compiler%% *}" >/dev/null || continue
+    # shellcheck disable=SC2086
+    compiles "(void)$holds" $compiler || fail "$compiler: $(cat said)"
+    # shellcheck disable=SC2086
+    ! compiles "$holds" $compiler || fail "$compiler lets a caller ignore tenure_keeper_holds"
 done

@@ -44,10 +44,21 @@ wait_for() { # LINE [FILE]: of keep
 block() { awk -v start='```'"$1" 'on && $0 == "```" { exit } on; $0 == start { on = 1 }' "$page"; }
 block c >lock.c
 tenure claim report --owner other --ttl 2s >/dev/null
-said=$(eval '"$cc" "$@" -Wall -Wextra' "${TENURE_WERROR:+-Werror}" \
+said=$(eval '"$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic' "${TENURE_WERROR:+-Werror}" \
     "$(block sh | sed 's/^cc //')")
 expect "c.md" "writing with fencing token" "${said% [1-9]*}"
 expect "c.md releases its key" "" "$(owner_has report token)"
+
+# The manual's C++ has no warnings. The library's compiler builds it, for the sanitizers' sake.
+if command -v g++ >/dev/null; then
+    block cpp >owner.cc
+    # shellcheck disable=SC2046
+    "$cc" "$@" -std=c++17 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} owner.cc -o owner \
+        $(pkg-config --cflags --libs tenure) -lstdc++
+    expect "owner.cc, a free key" nobody "$(./owner)"
+    tenure claim report --owner other --ttl 5m >/dev/null
+    expect "owner.cc" other "$(./owner)"
+fi
 
 # keep: a lease of 3 s is the same one after 5, until somebody takes it.
 mkfifo requests
