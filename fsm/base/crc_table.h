@@ -20,9 +20,7 @@
     CRC_ENTRIES_16(i, __VA_ARGS__), CRC_ENTRIES_16(i + 16u, __VA_ARGS__),                          \
         CRC_ENTRIES_16(i + 32u, __VA_ARGS__), CRC_ENTRIES_16(i + 48u, __VA_ARGS__)
 #define CRC_ROW(...)                                                                               \
-    {                                                                                              \
-        CRC_ENTRIES_64(0u, __VA_ARGS__), CRC_ENTRIES_64(64u, __VA_ARGS__),                         \
-            CRC_ENTRIES_64(128u, __VA_ARGS__), CRC_ENTRIES_64(192u, __VA_ARGS__)                   \
-    }
+    {CRC_ENTRIES_64(0u, __VA_ARGS__), CRC_ENTRIES_64(64u, __VA_ARGS__),                            \
+     CRC_ENTRIES_64(128u, __VA_ARGS__), CRC_ENTRIES_64(192u, __VA_ARGS__)}
 
 #endif

@@ -16,11 +16,11 @@ struct list {
 };
 
 /* The element that contains `link` as its member. */
-#define CONTAINER_OF(link, type, member) ((type *)(void *)((char *)(link)-offsetof(type, member)))
+#define CONTAINER_OF(link, type, member) ((type *)(void *)((char *)(link) - offsetof(type, member)))
 
 /* CONTAINER_OF for const pointers. */
 #define CONTAINER_OF_CONST(link, type, member)                                                     \
-    ((const type *)(const void *)((const char *)(link)-offsetof(type, member)))
+    ((const type *)(const void *)((const char *)(link) - offsetof(type, member)))
 
 static inline void list_init(struct list *link)
 {

@@ -14,10 +14,12 @@ void link_move(struct link *link, enum link_state state)
 {
     static const bool allowed[LINK_STATE_CLOSED + 1][LINK_STATE_CLOSED + 1] = {
         [LINK_STATE_DIALLING] = {[LINK_STATE_HANDSHAKE] = true, [LINK_STATE_CLOSED] = true},
-        [LINK_STATE_HANDSHAKE] =
-            {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true, [LINK_STATE_CLOSED] = true},
-        [LINK_STATE_EXPECTING] =
-            {[LINK_STATE_UP] = true, [LINK_STATE_LEAVING] = true, [LINK_STATE_CLOSED] = true},
+        [LINK_STATE_HANDSHAKE] = {[LINK_STATE_UP] = true,
+                                  [LINK_STATE_LEAVING] = true,
+                                  [LINK_STATE_CLOSED] = true},
+        [LINK_STATE_EXPECTING] = {[LINK_STATE_UP] = true,
+                                  [LINK_STATE_LEAVING] = true,
+                                  [LINK_STATE_CLOSED] = true},
         [LINK_STATE_UP] = {[LINK_STATE_CLOSED] = true},
         [LINK_STATE_LEAVING] = {[LINK_STATE_CLOSED] = true},
     };

@@ -645,7 +645,7 @@ static const char *why_outside(const struct status_sources *sources)
     const char *refusal = join_why_refused(sources->cluster->join);
     return roster_is_excluded(sources->cluster->roster)  ? ROSTER_WHY_FULL
            : !join_is_unanswered(sources->cluster->join) ? NULL
-           : refusal != NULL                             ? refusal
+           : refusal != NULL ? refusal
                              : "no cluster member answers at the --join addresses";
 }
 

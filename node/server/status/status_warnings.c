@@ -56,19 +56,10 @@ struct warning {
     enum replica_problem problem; /* without `detect`: the replica detects and describes it */
 };
 
-#define NAMES(name) name, "warning_" name, "advice_" name, "tenure_warning_" name
-#define WARNING(name, detect, advice)                                                              \
-    {                                                                                              \
-        NAMES(name), detect, advice, 0                                                             \
-    }
-#define PROBLEM(name, problem, advice)                                                             \
-    {                                                                                              \
-        NAMES(name), NULL, advice, problem                                                         \
-    }
-#define NOTE(name, detect, advice)                                                                 \
-    {                                                                                              \
-        name, "note_" name, "advice_" name, NULL, detect, advice, 0                                \
-    }
+#define NAMES(name)                    name, "warning_" name, "advice_" name, "tenure_warning_" name
+#define WARNING(name, detect, advice)  {NAMES(name), detect, advice, 0}
+#define PROBLEM(name, problem, advice) {NAMES(name), NULL, advice, problem}
+#define NOTE(name, detect, advice)     {name, "note_" name, "advice_" name, NULL, detect, advice, 0}
 
 static bool detect_bootstrap_waiting(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_certificate_refused(const struct status_sources *sources,
