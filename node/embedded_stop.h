@@ -5,8 +5,6 @@
 #ifndef NODE_EMBEDDED_STOP_H_
 #define NODE_EMBEDDED_STOP_H_
 
-#include <stdbool.h>
-
 struct embedded_stop;
 struct io;
 struct tenure_client;

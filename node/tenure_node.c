@@ -30,10 +30,10 @@
 #include "node/os/process.h"
 #include "node/server/node.h"
 
-_Static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
-                   (int)TENURE_NODE_END_FAILED == (int)NODE_EXIT_FAILED &&
-                   (int)TENURE_NODE_END_REFUSED == (int)NODE_EXIT_REFUSED,
-               "what the host is told is what the node says");
+static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
+                  (int)TENURE_NODE_END_FAILED == (int)NODE_EXIT_FAILED &&
+                  (int)TENURE_NODE_END_REFUSED == (int)NODE_EXIT_REFUSED,
+              "what the host is told is what the node says");
 
 /* A node is not ready once its loop has ended no turn for so long. An idle loop ends one every
  * 300 ms. */

@@ -14,7 +14,7 @@ static size_t count;
 
 static const char *join_path(const char *directory, const char *name)
 {
-    static _Thread_local char path[PATH_MAX];
+    static thread_local char path[PATH_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", directory, name);
     return path;
 }

@@ -6,7 +6,6 @@
 #define CLIENT_CLI_CHILD_H_
 
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "client/cli/terminal.h"

@@ -8,7 +8,6 @@
 #ifndef CLIENT_CLI_OUTPUT_FILE_H_
 #define CLIENT_CLI_OUTPUT_FILE_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct output_file;

@@ -4,7 +4,6 @@
 #ifndef CLIENT_CLI_TERMINAL_H_
 #define CLIENT_CLI_TERMINAL_H_
 
-#include <stdbool.h>
 #include <sys/types.h>
 #include <termios.h>
 

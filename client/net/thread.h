@@ -5,7 +5,6 @@
 
 #include <pthread.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Starts a thread that blocks all signals but those of its own faults, which it treats as the

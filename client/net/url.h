@@ -5,7 +5,6 @@
 #ifndef CLIENT_NET_URL_H_
 #define CLIENT_NET_URL_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define URL_NODES_MAX      16u

@@ -145,7 +145,7 @@ enum proto_param {
     PROTO_PARAM_COUNT,
 };
 #define PROTO_PARAM_BIT(param) (UINT64_C(1) << (param))
-_Static_assert(PROTO_PARAM_COUNT <= 64, "a set of parameters has 64 bits");
+static_assert(PROTO_PARAM_COUNT <= 64, "a set of parameters has 64 bits");
 
 /* What a method's reply contains, apart from the log position and the cluster clock. */
 enum proto_shape {

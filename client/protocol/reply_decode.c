@@ -114,7 +114,7 @@ static const char *const error_names[ERROR_SLOT_NAMES] = {
     "code", "status", "message", "detail", "field", "value", "rule",
 };
 
-_Static_assert(REPLY_SLOT_NAMES <= SLOTS_MAX, "room for the slots of every map");
+static_assert(REPLY_SLOT_NAMES <= SLOTS_MAX, "room for the slots of every map");
 
 static enum status error_read(struct proto_decoder *decoder, const msgpack_object *object,
                               struct proto_reply *reply);

@@ -29,7 +29,7 @@ void tenure_derive_id(const char *const *parts, size_t part_count,
         (void)crypto_hash_sha256_update(&sha, length, sizeof length);
         (void)crypto_hash_sha256_update(&sha, (const uint8_t *)parts[i], len);
     }
-    _Static_assert(sizeof out_derived->identity == crypto_hash_sha256_BYTES, "the whole digest");
+    static_assert(sizeof out_derived->identity == crypto_hash_sha256_BYTES, "the whole digest");
     (void)crypto_hash_sha256_final(&sha, out_derived->identity);
     (void)sodium_bin2hex(out_derived->id, sizeof out_derived->id, out_derived->identity,
                          sizeof out_derived->id / 2);

@@ -23,8 +23,8 @@
 #define WITHDRAW_MS    1000u
 #define RESUME_LEN_MAX 64u
 
-_Static_assert(TENURE_PERMITS_MAX == PERMITS_MAX && TENURE_WHOLE_KEY == PERMIT_ALL,
-               "the same numbers inside and outside");
+static_assert(TENURE_PERMITS_MAX == PERMITS_MAX && TENURE_WHOLE_KEY == PERMIT_ALL,
+              "the same numbers inside and outside");
 
 /* A request on one key, with the memory that it borrows. It must not be copied. */
 struct single_request {

@@ -23,10 +23,10 @@
  * many. */
 #define FULL_NS (2 * NS_PER_S)
 
-_Static_assert((int)TENURE_CHANGE_GRANTED == (int)CHANGE_KIND_GRANTED &&
-                   (int)TENURE_CHANGE_TEARDOWN == (int)CHANGE_KIND_TEARDOWN &&
-                   (int)TENURE_CHANGE_RESTORED == (int)CHANGE_KIND_RESTORED,
-               "changes have the same numbers inside and outside");
+static_assert((int)TENURE_CHANGE_GRANTED == (int)CHANGE_KIND_GRANTED &&
+                  (int)TENURE_CHANGE_TEARDOWN == (int)CHANGE_KIND_TEARDOWN &&
+                  (int)TENURE_CHANGE_RESTORED == (int)CHANGE_KIND_RESTORED,
+              "changes have the same numbers inside and outside");
 
 struct tenure_watch {
     struct tenure_client *client;

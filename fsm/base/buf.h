@@ -7,7 +7,6 @@
 #ifndef FSM_BASE_BUF_H_
 #define FSM_BASE_BUF_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

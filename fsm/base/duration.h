@@ -2,7 +2,6 @@
 #ifndef FSM_BASE_DURATION_H_
 #define FSM_BASE_DURATION_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A formatted duration. It is returned by value, so that `duration_exact(ms).text` can be an

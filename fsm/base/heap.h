@@ -4,7 +4,6 @@
 #ifndef FSM_BASE_HEAP_H_
 #define FSM_BASE_HEAP_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define HEAP_NOWHERE ((size_t)-1)

@@ -5,7 +5,6 @@
 #ifndef FSM_BASE_LIST_H_
 #define FSM_BASE_LIST_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "fsm/base/check.h"

@@ -3,7 +3,6 @@
 #ifndef FSM_BASE_RNG_H_
 #define FSM_BASE_RNG_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct rng {

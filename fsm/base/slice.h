@@ -3,7 +3,6 @@
 #ifndef FSM_BASE_SLICE_H_
 #define FSM_BASE_SLICE_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

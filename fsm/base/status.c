@@ -1,7 +1,6 @@
 /* Looks up the properties of a status in STATUS_TABLE (status.h). */
 #include "fsm/base/status.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "fsm/base/check.h"

@@ -6,7 +6,6 @@
 #ifndef FSM_BASE_TREE_H_
 #define FSM_BASE_TREE_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
 #ifndef FSM_BASE_UNITS_H_
 #define FSM_BASE_UNITS_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/check.h"

@@ -39,11 +39,11 @@
 #define LEN_FULL       (LEN_ARRAY + LEN_BIN_HEADER + KEY_LEN_MAX + 4u * LEN_U64)
 #define LEN_DEPARTURE  (LEN_ARRAY + LEN_BIN_HEADER + KEY_LEN_MAX + 2u * LEN_U64)
 
-_Static_assert((size_t)KEYS_MAX *LEN_OUTCOME < MESSAGE_LEN_MAX,
-               "the outcomes of a request with the most keys fit a message");
-_Static_assert(LEN_HEAD + LEN_ARRAY + 3u * LEN_U64 + DEPARTURES_MAX_MAX * LEN_DEPARTURE <
-                   UNCONFIRMED_LEN_MAX,
-               "one renew_all fits what an origin may have unconfirmed");
+static_assert((size_t)KEYS_MAX * LEN_OUTCOME < MESSAGE_LEN_MAX,
+              "the outcomes of a request with the most keys fit a message");
+static_assert(LEN_HEAD + LEN_ARRAY + 3u * LEN_U64 + DEPARTURES_MAX_MAX * LEN_DEPARTURE <
+                  UNCONFIRMED_LEN_MAX,
+              "one renew_all fits what an origin may have unconfirmed");
 
 /* The statuses that a result can have. A status is encoded as its index in this array. */
 static const enum status wire_statuses[] = {

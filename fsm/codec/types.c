@@ -59,7 +59,7 @@ static const char *const setting_words[] = {
     "replace_after_ms",    "permits_per_key_max",
     "tickets_per_key_max", "tickets_max",
 };
-_Static_assert(WORD_COUNT(setting_words) == SETTINGS_COUNT, "every setting has a name");
+static_assert(WORD_COUNT(setting_words) == SETTINGS_COUNT, "every setting has a name");
 
 static const char *word_of(const char *const *words, size_t count, size_t number);
 static bool number_of(const char *const *words, size_t count, struct slice word,

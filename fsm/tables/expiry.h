@@ -6,7 +6,6 @@
 #ifndef FSM_TABLES_EXPIRY_H_
 #define FSM_TABLES_EXPIRY_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #ifndef FSM_TABLES_KEY_INDEX_H_
 #define FSM_TABLES_KEY_INDEX_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

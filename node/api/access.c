@@ -21,8 +21,8 @@
 
 #define DETAIL_UNSURE "this node does not know the token, but may have missed it"
 
-_Static_assert(CALLER_HASH_LEN == POLICY_HASH_LEN && POLICY_HASH_LEN == DIGEST_SHA256_LEN,
-               "a token is known by its SHA-256");
+static_assert(CALLER_HASH_LEN == POLICY_HASH_LEN && POLICY_HASH_LEN == DIGEST_SHA256_LEN,
+              "a token is known by its SHA-256");
 
 struct access {
     struct access_config config;

@@ -3,7 +3,6 @@
 #ifndef NODE_API_FIELDS_H_
 #define NODE_API_FIELDS_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "client/protocol/protocol.h"

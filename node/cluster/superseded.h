@@ -6,7 +6,6 @@
 #ifndef NODE_CLUSTER_SUPERSEDED_H_
 #define NODE_CLUSTER_SUPERSEDED_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum superseded {

@@ -16,7 +16,7 @@
 
 #define HIDDEN "[hidden]"
 
-_Static_assert(sizeof HIDDEN <= PIECE_LEN_MIN, "a message never grows");
+static_assert(sizeof HIDDEN <= PIECE_LEN_MIN, "a message never grows");
 
 static size_t word_len(struct slice text);
 static bool looks_random(struct slice word);

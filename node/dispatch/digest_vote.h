@@ -27,7 +27,6 @@
 #ifndef NODE_DISPATCH_DIGEST_VOTE_H_
 #define NODE_DISPATCH_DIGEST_VOTE_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/units.h"

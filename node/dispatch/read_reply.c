@@ -11,7 +11,7 @@
 
 #define NAMESPACE_ROW_LEN 3u
 
-_Static_assert(PROTO_NAMESPACES_MAX <= READ_REPLY_FIELDS_MAX / NAMESPACE_ROW_LEN, "a page fits");
+static_assert(PROTO_NAMESPACES_MAX <= READ_REPLY_FIELDS_MAX / NAMESPACE_ROW_LEN, "a page fits");
 
 struct page {
     struct read_reply *answer;

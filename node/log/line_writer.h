@@ -7,8 +7,6 @@
 #ifndef NODE_LOG_LINE_WRITER_H_
 #define NODE_LOG_LINE_WRITER_H_
 
-#include <stdbool.h>
-
 #include "fsm/base/slice.h"
 
 struct line_writer;

@@ -7,7 +7,6 @@
 #define NODE_LUA_BUDGET_H_
 
 #include <lua.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

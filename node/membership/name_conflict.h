@@ -6,7 +6,6 @@
 #ifndef NODE_MEMBERSHIP_NAME_CONFLICT_H_
 #define NODE_MEMBERSHIP_NAME_CONFLICT_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "node/membership/members.h"

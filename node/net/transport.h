@@ -6,7 +6,6 @@
 #ifndef NODE_NET_TRANSPORT_H_
 #define NODE_NET_TRANSPORT_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/slice.h"

@@ -2,7 +2,7 @@
  * waiters. */
 #include "node/net/wakeup_frame.h"
 
-_Static_assert(NAMESPACE_LEN_MAX <= UINT8_MAX && OWNER_LEN_MAX <= UINT8_MAX, "one byte of length");
+static_assert(NAMESPACE_LEN_MAX <= UINT8_MAX && OWNER_LEN_MAX <= UINT8_MAX, "one byte of length");
 
 void wakeup_frame_begin(uint64_t index, struct buf *out)
 {

@@ -5,7 +5,6 @@
 #ifndef NODE_OS_ADDRESS_H_
 #define NODE_OS_ADDRESS_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/check.h"

@@ -10,7 +10,6 @@
 #ifndef NODE_OS_CLIENT_MEMORY_H_
 #define NODE_OS_CLIENT_MEMORY_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,6 @@
 #ifndef NODE_OS_DESCRIPTORS_H_
 #define NODE_OS_DESCRIPTORS_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/check.h"

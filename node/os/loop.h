@@ -8,7 +8,6 @@
 #ifndef NODE_OS_LOOP_H_
 #define NODE_OS_LOOP_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/check.h"

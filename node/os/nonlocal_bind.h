@@ -6,7 +6,6 @@
 #ifndef NODE_OS_NONLOCAL_BIND_H_
 #define NODE_OS_NONLOCAL_BIND_H_
 
-#include <stdbool.h>
 #include <uv.h>
 
 #include "node/os/address.h"

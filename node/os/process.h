@@ -2,8 +2,6 @@
 #ifndef NODE_OS_PROCESS_H_
 #define NODE_OS_PROCESS_H_
 
-#include <stdbool.h>
-
 /* Opens /dev/null in place of a closed standard descriptor. Otherwise a file of the node would get
  * that number, and with it whatever is printed. */
 void process_open_standard_files(void);

@@ -10,7 +10,6 @@
 #ifndef NODE_ROUTER_LAG_H_
 #define NODE_ROUTER_LAG_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/units.h"

@@ -20,7 +20,6 @@
 #ifndef NODE_ROUTER_LEADERSHIP_H_
 #define NODE_ROUTER_LEADERSHIP_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/units.h"

@@ -5,8 +5,8 @@
 #include "fsm/base/check.h"
 #include "fsm/base/limit.h"
 
-_Static_assert((UNCONFIRMED_MAX & (UNCONFIRMED_MAX - 1)) == 0, "the ring's index is a mask");
-_Static_assert(UNCONFIRMED_LEN_MAX <= UINT32_MAX, "a length fits its field");
+static_assert((UNCONFIRMED_MAX & (UNCONFIRMED_MAX - 1)) == 0, "the ring's index is a mask");
+static_assert(UNCONFIRMED_LEN_MAX <= UINT32_MAX, "a length fits its field");
 
 void window_init(struct window *window)
 {

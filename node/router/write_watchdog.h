@@ -9,7 +9,6 @@
 #ifndef NODE_ROUTER_WRITE_WATCHDOG_H_
 #define NODE_ROUTER_WRITE_WATCHDOG_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct write_sample {

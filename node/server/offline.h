@@ -8,8 +8,6 @@
 #ifndef NODE_SERVER_OFFLINE_H_
 #define NODE_SERVER_OFFLINE_H_
 
-#include <stdbool.h>
-
 #include "node/server/node.h"
 
 /* Returns true if the command line has --inspect, --recover or --restore. */

@@ -4,8 +4,6 @@
 #ifndef NODE_SERVER_RUNNING_NODE_H_
 #define NODE_SERVER_RUNNING_NODE_H_
 
-#include <stdbool.h>
-
 enum listener_owner {
     LISTENER_OWNER_NODE,    /* the running node, which frees the address when it stops */
     LISTENER_OWNER_OTHER,   /* another process */

@@ -49,8 +49,8 @@
 #define CLOSE_WRITE_MS_MAX  2000u
 #define CLOSE_SILENT_MS_MAX 4000u
 
-_Static_assert(DISK_WRITE_LEN_MAX >= MESSAGE_ENTRIES_MAX * (ENTRY_LEN_MAX + 32u) + 2u * 4096u,
-               "what may be under way to a follower fits the write that a tail may be");
+static_assert(DISK_WRITE_LEN_MAX >= MESSAGE_ENTRIES_MAX * (ENTRY_LEN_MAX + 32u) + 2u * 4096u,
+              "what may be under way to a follower fits the write that a tail may be");
 
 static void disk_continue_close(struct disk *disk);
 

@@ -8,7 +8,6 @@
 #ifndef RAFT_DISK_DISK_PACE_H_
 #define RAFT_DISK_DISK_PACE_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/units.h"

@@ -17,7 +17,7 @@ struct metadata {
 };
 
 /* The vote that this thread's call of libraft's set_term must store; 0 outside such a call. */
-static _Thread_local raft_id added_vote;
+static thread_local raft_id added_vote;
 
 /* The linker redirects libraft's write of the metadata file here (`--wrap`). */
 int on_store_metadata(void *uv, struct metadata *metadata) __asm__("__wrap_uvMetadataStore");

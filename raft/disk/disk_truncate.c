@@ -38,7 +38,7 @@ int real_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
 
 /* The disk whose log this thread is truncating. disk_cut_begin() sets it just before libraft lists
  * or truncates segments; the wrapper of that call reports any error to this disk and clears it. */
-static _Thread_local struct disk *cut_disk;
+static thread_local struct disk *cut_disk;
 
 static void end_call(int code, const char *why)
 {

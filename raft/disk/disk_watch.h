@@ -14,7 +14,6 @@
 #ifndef RAFT_DISK_DISK_WATCH_H_
 #define RAFT_DISK_DISK_WATCH_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct disk;

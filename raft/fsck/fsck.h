@@ -19,7 +19,6 @@
 #ifndef RAFT_FSCK_FSCK_H_
 #define RAFT_FSCK_FSCK_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,7 +7,7 @@
 #include "raft/fsck/disk_error.h"
 #include "raft/fsck/fsck.h"
 
-_Static_assert(RAFT_VERSION_NUMBER == 2201, "these are the formats of libraft 0.22.1");
+static_assert(RAFT_VERSION_NUMBER == 2201, "these are the formats of libraft 0.22.1");
 
 #define FORMAT       1u
 #define NAME_LEN_MAX 96u

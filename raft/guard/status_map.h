@@ -2,8 +2,6 @@
 #ifndef RAFT_GUARD_STATUS_MAP_H_
 #define RAFT_GUARD_STATUS_MAP_H_
 
-#include <stdbool.h>
-
 #include "fsm/base/status.h"
 
 /* Returns the status for a libraft result code: STATUS_OK for 0, and STATUS_INTERNAL for codes that

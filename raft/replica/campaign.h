@@ -14,7 +14,6 @@
 #define RAFT_REPLICA_CAMPAIGN_H_
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct campaign;

@@ -10,7 +10,6 @@
 #ifndef RAFT_REPLICA_SNAPSHOT_SLOT_H_
 #define RAFT_REPLICA_SNAPSHOT_SLOT_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct replica;

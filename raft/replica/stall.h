@@ -13,7 +13,6 @@
 #define RAFT_REPLICA_STALL_H_
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct replica;

@@ -17,7 +17,6 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <raft.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -25,7 +25,6 @@
 #include <liburing.h>
 #include <limits.h>
 #include <linux/aio_abi.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -78,7 +77,7 @@ static void note_result(const struct iocb *request, int64_t result);
 
 /* The result of this thread's last synchronous log write (write_now()), kept until libraft fetches
  * it through on_getevents(). `obj` is 0 if there is none. */
-static _Thread_local struct io_event written;
+static thread_local struct io_event written;
 
 __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
 {
@@ -174,7 +173,7 @@ static int start_write(struct write_context *context, struct iocb *request)
  * also serves libraft's probe of the file system, the only request without an iovec. */
 static void write_now(struct write_context *context, const struct iocb *request)
 {
-    static _Alignas(ZEROS_ALIGN) uint8_t zeros[ZEROS_LEN]; /* never touched, so never resident */
+    static alignas(ZEROS_ALIGN) uint8_t zeros[ZEROS_LEN]; /* never touched, so never resident */
     const struct iovec *parts = (const struct iovec *)(uintptr_t)request->aio_buf;
     ssize_t len = 0;
     if (request->aio_lio_opcode != IOCB_CMD_PWRITEV) {

@@ -613,7 +613,7 @@ static void fill_random(struct load *load, char *text, size_t len)
 
 static void encode_redis_lock(struct load *load, struct connection *connection)
 {
-    _Static_assert(KEY_TEXT_LEN == 40 && REDIS_VALUE_LEN == 32 && TTL_MS == 120000, "as below");
+    static_assert(KEY_TEXT_LEN == 40 && REDIS_VALUE_LEN == 32 && TTL_MS == 120000, "as below");
     const char *head = connection->locked ? "*6\r\n$3\r\nSET" : "*5\r\n$7\r\nEVALSHA\r\n$40\r\n";
     const char *digest =
         load->workload == WORKLOAD_LOCK_LUA ? load->digests[OP_KIND_RELEASE][0] : REDIS_RELEASE;

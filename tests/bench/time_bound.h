@@ -3,7 +3,6 @@
 #ifndef TESTS_BENCH_TIME_BOUND_H_
 #define TESTS_BENCH_TIME_BOUND_H_
 
-#include <stdbool.h>
 #include <stdlib.h>
 
 static inline bool time_bounds_apply(void)

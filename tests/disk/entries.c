@@ -8,8 +8,8 @@
 
 static const struct members nobody = {UINT16_MAX};
 
-_Static_assert(RAFT_STANDBY < ROLE_ABSENT && RAFT_VOTER < ROLE_ABSENT && RAFT_SPARE < ROLE_ABSENT,
-               "a role fits into two bits");
+static_assert(RAFT_STANDBY < ROLE_ABSENT && RAFT_VOTER < ROLE_ABSENT && RAFT_SPARE < ROLE_ABSENT,
+              "a role fits into two bits");
 
 struct members members_initial(void)
 {

@@ -6,7 +6,6 @@
 #define TESTS_DISK_ENTRIES_H_
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The node under test is a voter or a standby. Four peers always vote, so that they can elect and

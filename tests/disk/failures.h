@@ -2,8 +2,6 @@
 #ifndef TESTS_DISK_FAILURES_H_
 #define TESTS_DISK_FAILURES_H_
 
-#include <stdbool.h>
-
 #include "fsm/base/status.h"
 
 /* A plan fails calls of one kind, so that the rare kinds are hit as often as the common ones. */

@@ -339,7 +339,7 @@ int uv_fs_scandir(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags
 {
     union {
         void *symbol;
-        __typeof__(uv_fs_scandir) *call;
+        typeof(uv_fs_scandir) *call;
     } real = {.symbol = dlsym(RTLD_NEXT, "uv_fs_scandir")};
     return fails(CALL_KIND_LIST, path) ? -errno : real.call(loop, request, path, flags, cb);
 }

@@ -7,8 +7,6 @@
 #ifndef TESTS_DISK_FILE_CALLS_H_
 #define TESTS_DISK_FILE_CALLS_H_
 
-#include <stdbool.h>
-
 /* Begins to intercept this process's calls. If the life `ends_in_power_cut`, it may also end within
  * a write of the log, which a kill cannot interrupt. `on_kill` must not return. */
 void file_calls_intercept(bool ends_in_power_cut, void (*on_kill)(void));

@@ -2,8 +2,6 @@
 #ifndef TESTS_DISK_LIFE_H_
 #define TESTS_DISK_LIFE_H_
 
-#include <stdbool.h>
-
 struct life_plan {
     bool only_starts; /* True for the last life, which checks what the others have left. */
     bool ends_in_power_cut;

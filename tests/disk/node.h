@@ -7,7 +7,6 @@
 #define TESTS_DISK_NODE_H_
 
 #include <raft.h>
-#include <stdbool.h>
 
 #include "raft/guard/guard.h"
 #include "tests/disk/reference.h"

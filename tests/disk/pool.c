@@ -57,7 +57,7 @@ static struct {
     ucontext_t loop_context;
     const void *loop_stack;
     size_t loop_stack_len;
-    _Alignas(64) uint8_t stacks[JOBS_MAX][STACK_LEN];
+    alignas(64) uint8_t stacks[JOBS_MAX][STACK_LEN];
 } pool;
 
 static uint64_t draw_pause(const struct kind *kind)

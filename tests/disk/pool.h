@@ -6,8 +6,6 @@
 #ifndef TESTS_DISK_POOL_H_
 #define TESTS_DISK_POOL_H_
 
-#include <stdbool.h>
-
 /* Call it once, before the first fork. */
 void pool_init(void);
 

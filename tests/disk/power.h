@@ -8,8 +8,6 @@
 #ifndef TESTS_DISK_POWER_H_
 #define TESTS_DISK_POWER_H_
 
-#include <stdbool.h>
-
 /* Call it once, before the first fork. Removed files are kept in the directory `attic`, which is
  * borrowed and must be on the file system of the data directory. */
 void power_init(const char *attic);

@@ -7,7 +7,6 @@
 #define TESTS_DISK_REFERENCE_H_
 
 #include <raft.h>
-#include <stdbool.h>
 
 #include "tests/disk/entries.h"
 

@@ -6,7 +6,6 @@
 #define TESTS_DISK_WORLD_H_
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

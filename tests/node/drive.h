@@ -3,7 +3,6 @@
 #ifndef TESTS_NODE_DRIVE_H_
 #define TESTS_NODE_DRIVE_H_
 
-#include <stdbool.h>
 #include <uv.h>
 
 #include "fsm/base/units.h"

@@ -3,7 +3,6 @@
 #define TESTS_NODE_HOST_BED_H_
 
 #include <pthread.h>
-#include <stdbool.h>
 
 #include "client/tenure.h"
 #include "client/tenure_admin.h"

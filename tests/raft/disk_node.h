@@ -3,7 +3,6 @@
 #ifndef TESTS_RAFT_DISK_NODE_H_
 #define TESTS_RAFT_DISK_NODE_H_
 
-#include <stdbool.h>
 #include <uv.h>
 
 #include "fsm/codec/command.h"

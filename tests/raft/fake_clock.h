@@ -3,7 +3,6 @@
 #ifndef TESTS_RAFT_FAKE_CLOCK_H_
 #define TESTS_RAFT_FAKE_CLOCK_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

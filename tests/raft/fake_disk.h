@@ -12,7 +12,6 @@
 #define TESTS_RAFT_FAKE_DISK_H_
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/slice.h"

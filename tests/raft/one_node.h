@@ -6,7 +6,6 @@
 #define TESTS_RAFT_ONE_NODE_H_
 
 #include <raft.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/rng.h"

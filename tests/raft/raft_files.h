@@ -3,7 +3,6 @@
 #ifndef TESTS_RAFT_RAFT_FILES_H_
 #define TESTS_RAFT_RAFT_FILES_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -10,7 +10,6 @@
 #ifndef TESTS_SEARCH_SEARCH_H_
 #define TESTS_SEARCH_SEARCH_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

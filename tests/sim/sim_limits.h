@@ -3,8 +3,6 @@
 #ifndef TESTS_SIM_SIM_LIMITS_H_
 #define TESTS_SIM_SIM_LIMITS_H_
 
-#include <stdbool.h>
-
 struct op;
 struct sim;
 struct sim_node;

@@ -6,7 +6,6 @@
 #ifndef TESTS_SIM_SIM_MACHINE_H_
 #define TESTS_SIM_SIM_MACHINE_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SIM_MACHINE_START_S 1800000000u /* the right date when a run begins: some day in 2027 */

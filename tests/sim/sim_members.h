@@ -3,7 +3,6 @@
 #ifndef TESTS_SIM_SIM_MEMBERS_H_
 #define TESTS_SIM_SIM_MEMBERS_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sim;

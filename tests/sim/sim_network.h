@@ -14,7 +14,6 @@
 #ifndef TESTS_SIM_SIM_NETWORK_H_
 #define TESTS_SIM_SIM_NETWORK_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/list.h"

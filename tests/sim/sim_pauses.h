@@ -6,7 +6,6 @@
 #ifndef TESTS_SIM_SIM_PAUSES_H_
 #define TESTS_SIM_SIM_PAUSES_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tests/sim/sim_network.h"

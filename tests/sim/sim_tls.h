@@ -7,7 +7,6 @@
 #ifndef TESTS_SIM_SIM_TLS_H_
 #define TESTS_SIM_SIM_TLS_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

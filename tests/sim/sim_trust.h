@@ -3,8 +3,6 @@
 #ifndef TESTS_SIM_SIM_TRUST_H_
 #define TESTS_SIM_SIM_TRUST_H_
 
-#include <stdbool.h>
-
 #include "fsm/base/slice.h"
 
 struct sim;

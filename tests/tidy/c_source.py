@@ -12,8 +12,7 @@ DIRECTIVE = re.compile(r"^[ \t]*#(?:\\\n|[^\n])*", re.MULTILINE)
 INCLUDE = re.compile(r"^[ \t]*#[ \t]*include[ \t]+([<\"])([^>\"]+)[>\"]", re.MULTILINE)
 NAME_BEFORE_PAREN = re.compile(r"([A-Za-z_]\w*)\s*\(")
 ATTRIBUTE = re.compile(r"__attribute__\s*\(\(.*?\)\)", re.DOTALL)
-NO_FUNCTION = {"if", "for", "while", "switch", "do", "else", "return", "sizeof", "_Static_assert",
-               "static_assert"}
+NO_FUNCTION = {"if", "for", "while", "switch", "do", "else", "return", "sizeof", "static_assert"}
 
 
 def _spaces(match):

@@ -24,7 +24,7 @@ def headers():
 def error_of(header):
     """What the compiler says about a file that includes that header twice, or nothing."""
     source = f'#include "{header}"\n#include "{header}"\n'
-    command = [*sys.argv[1:], "-std=gnu11", "-iquote", ROOT, "-fsyntax-only", "-x", "c", "-"]
+    command = [*sys.argv[1:], "-std=gnu23", "-iquote", ROOT, "-fsyntax-only", "-x", "c", "-"]
     if "/examples/" in header:  # which include <tenure.h> as installed
         command += ["-I", os.path.join(ROOT, "client")]
     return subprocess.run(command, input=source, capture_output=True, text=True,

@@ -2,8 +2,6 @@
 #ifndef CLIENT_CLI_COMMANDS_SECRET_H_
 #define CLIENT_CLI_COMMANDS_SECRET_H_
 
-#include <stdbool.h>
-
 /* Writes a new secret to `path`, unless that file has content. Returns false with errno set. */
 bool secret_ensure(const char *path);
 

@@ -9,7 +9,6 @@
 #define CLIENT_CLI_HOLD_LOSS_WATCH_H_
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

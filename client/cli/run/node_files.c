@@ -35,7 +35,7 @@ static const struct file_option {
     {"redis-tls-key", false},
 };
 #define FILE_OPTION_COUNT (sizeof file_options / sizeof file_options[0])
-_Static_assert(FILE_OPTION_COUNT <= NODE_FILES_MAX, "each option may need a file");
+static_assert(FILE_OPTION_COUNT <= NODE_FILES_MAX, "each option may need a file");
 
 struct node_file {
     int fd; /* the copy of an inherited descriptor, or -1 if the node gets `contents` in a pipe */

@@ -7,7 +7,6 @@
 #ifndef CLIENT_CLI_RUN_NODE_FILES_H_
 #define CLIENT_CLI_RUN_NODE_FILES_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The most options that node_files_options() adds, for paths in the configuration file. */

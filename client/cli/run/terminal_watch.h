@@ -6,7 +6,6 @@
 #ifndef CLIENT_CLI_RUN_TERMINAL_WATCH_H_
 #define CLIENT_CLI_RUN_TERMINAL_WATCH_H_
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Zero it before use. */

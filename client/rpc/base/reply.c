@@ -10,23 +10,23 @@
 #include "fsm/base/digits.h"
 #include "fsm/base/phrases.h"
 
-_Static_assert((int)TENURE_OUTCOME_GRANTED == (int)OUTCOME_KIND_GRANTED &&
-                   (int)TENURE_OUTCOME_GRACE == (int)OUTCOME_KIND_GRACE &&
-                   (int)TENURE_OUTCOME_LOST == (int)OUTCOME_KIND_LOST &&
-                   (int)TENURE_OUTCOME_MISMATCH == (int)OUTCOME_KIND_MISMATCH &&
-                   (int)TENURE_OUTCOME_UNKNOWN == (int)OUTCOME_KIND_UNKNOWN &&
-                   (int)TENURE_OUTCOME_FULL == (int)OUTCOME_KIND_FULL,
-               "outcomes have the same numbers inside and outside");
-_Static_assert((int)TENURE_STATE_OWN == (int)LEASE_STATE_OWN &&
-                   (int)TENURE_STATE_DEL == (int)LEASE_STATE_DEL,
-               "states, too");
-_Static_assert((int)TENURE_REASON_RELEASED == (int)END_REASON_RELEASED &&
-                   (int)TENURE_REASON_TEARDOWN == (int)END_REASON_TEARDOWN,
-               "reasons, too");
-_Static_assert((int)TENURE_ERROR_INVALID == (int)API_ERROR_INVALID &&
-                   (int)TENURE_ERROR_INTERNAL == (int)API_ERROR_INTERNAL,
-               "errors, too");
-_Static_assert(TENURE_PROTOCOL_VERSION == PROTOCOL_VERSION, "one protocol");
+static_assert((int)TENURE_OUTCOME_GRANTED == (int)OUTCOME_KIND_GRANTED &&
+                  (int)TENURE_OUTCOME_GRACE == (int)OUTCOME_KIND_GRACE &&
+                  (int)TENURE_OUTCOME_LOST == (int)OUTCOME_KIND_LOST &&
+                  (int)TENURE_OUTCOME_MISMATCH == (int)OUTCOME_KIND_MISMATCH &&
+                  (int)TENURE_OUTCOME_UNKNOWN == (int)OUTCOME_KIND_UNKNOWN &&
+                  (int)TENURE_OUTCOME_FULL == (int)OUTCOME_KIND_FULL,
+              "outcomes have the same numbers inside and outside");
+static_assert((int)TENURE_STATE_OWN == (int)LEASE_STATE_OWN &&
+                  (int)TENURE_STATE_DEL == (int)LEASE_STATE_DEL,
+              "states, too");
+static_assert((int)TENURE_REASON_RELEASED == (int)END_REASON_RELEASED &&
+                  (int)TENURE_REASON_TEARDOWN == (int)END_REASON_TEARDOWN,
+              "reasons, too");
+static_assert((int)TENURE_ERROR_INVALID == (int)API_ERROR_INVALID &&
+                  (int)TENURE_ERROR_INTERNAL == (int)API_ERROR_INTERNAL,
+              "errors, too");
+static_assert(TENURE_PROTOCOL_VERSION == PROTOCOL_VERSION, "one protocol");
 
 /* The unused part of the reply's allocation, to which strings are copied. */
 struct arena {

@@ -18,7 +18,6 @@
 #ifndef CLIENT_RPC_BASE_RETRY_H_
 #define CLIENT_RPC_BASE_RETRY_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/rng.h"

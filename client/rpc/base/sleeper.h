@@ -5,7 +5,6 @@
 #define CLIENT_RPC_BASE_SLEEPER_H_
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct sleeper {

@@ -44,8 +44,8 @@
 #define WHY_LEADERLESS "new connections lead to a node that has no leader"
 #define RULE_DIRECTORY "must have absolute paths, since the working directory cannot be named"
 
-_Static_assert(REMOTE_WHY_LEN == DIAL_WHY_LEN, "a search's reason is kept whole");
-_Static_assert(REMOTE_WHY_LEN == CLIENT_LOGIN_WHY_LEN, "and so is a file's");
+static_assert(REMOTE_WHY_LEN == DIAL_WHY_LEN, "a search's reason is kept whole");
+static_assert(REMOTE_WHY_LEN == CLIENT_LOGIN_WHY_LEN, "and so is a file's");
 
 /* One thread's attempt to get a connection. */
 struct search {

@@ -24,7 +24,7 @@
 /* The time in each turn for accepting and for TLS, of which each handshake costs a signature. */
 #define SOCKETS_NS_PER_TURN NS_PER_MS
 
-_Static_assert(HTTP_WHY_LEN >= PASSWORD_WHY_LEN, "the sentence about a password file fits");
+static_assert(HTTP_WHY_LEN >= PASSWORD_WHY_LEN, "the sentence about a password file fits");
 
 static enum status prepare_server(struct http *http, const struct http_config *config,
                                   char out_why[HTTP_WHY_LEN]);

@@ -51,7 +51,7 @@ struct client {
 
     struct resp_session session;
 };
-_Static_assert(offsetof(struct client, base) == 0, "the port allocates the client");
+static_assert(offsetof(struct client, base) == 0, "the port allocates the client");
 
 static bool on_open(void *ctx, struct port_client *base);
 static void on_refused(void *ctx);

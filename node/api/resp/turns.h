@@ -7,7 +7,6 @@
 #ifndef NODE_API_RESP_TURNS_H_
 #define NODE_API_RESP_TURNS_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/base/list.h"

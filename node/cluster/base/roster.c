@@ -23,7 +23,7 @@
 #define RECONFIG_MARGIN_NS (50u * NS_PER_MS)
 
 #define FULL_NS (60 * NS_PER_S) /* interval between `cluster_full` log lines */
-_Static_assert(REPLICA_MEMBERS_MAX == 64u, "as ROSTER_WHY_FULL has it");
+static_assert(REPLICA_MEMBERS_MAX == 64u, "as ROSTER_WHY_FULL has it");
 
 struct roster {
     struct context *context;

@@ -17,7 +17,6 @@
 #ifndef NODE_CLUSTER_FORMATION_BOOTSTRAP_STATE_H_
 #define NODE_CLUSTER_FORMATION_BOOTSTRAP_STATE_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "fsm/codec/types.h"

@@ -16,7 +16,7 @@
 #define WHY_UNWRITTEN   "this node can't write to its data directory"
 #define WHY_CREDENTIALS "the credentials that this node was sent are unusable"
 
-_Static_assert(BOOTSTRAP_MEMBERS_MAX == REPLICA_INITIAL_VOTERS_MAX, "every listed node votes");
+static_assert(BOOTSTRAP_MEMBERS_MAX == REPLICA_INITIAL_VOTERS_MAX, "every listed node votes");
 
 struct bootstrap_store {
     struct context *context;

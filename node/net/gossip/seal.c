@@ -27,8 +27,8 @@
 
 #define WINDOW 64u
 
-_Static_assert(HEAD_LEN + INNER_LEN + TAG_LEN == SEAL_OVERHEAD, "as the header says");
-_Static_assert(SEAL_KEY_LEN == crypto_aead_xchacha20poly1305_ietf_KEYBYTES, "likewise");
+static_assert(HEAD_LEN + INNER_LEN + TAG_LEN == SEAL_OVERHEAD, "as the header says");
+static_assert(SEAL_KEY_LEN == crypto_aead_xchacha20poly1305_ietf_KEYBYTES, "likewise");
 
 struct sender {
     uint64_t id; /* the sender's node id; 0: the slot is free */

@@ -18,9 +18,9 @@
 #define BASE64    sodium_base64_VARIANT_URLSAFE_NO_PADDING
 #define BYTES_MAX (JOIN_TOKEN_TEXT_LEN_MAX / 4u * 3u)
 
-_Static_assert(FIXED_LEN + JOIN_TOKEN_ADDRESSES_LEN_MAX + CRC_LEN <
-                   (JOIN_TOKEN_TEXT_LEN_MAX - sizeof PREFIX EPHEMERAL VERSION) / 4u * 3u,
-               "the longest token fits");
+static_assert(FIXED_LEN + JOIN_TOKEN_ADDRESSES_LEN_MAX + CRC_LEN <
+                  (JOIN_TOKEN_TEXT_LEN_MAX - sizeof PREFIX EPHEMERAL VERSION) / 4u * 3u,
+              "the longest token fits");
 
 void join_token_write(const struct join_token *token, struct buf *out)
 {

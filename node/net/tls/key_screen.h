@@ -11,8 +11,6 @@
 #ifndef NODE_NET_TLS_KEY_SCREEN_H_
 #define NODE_NET_TLS_KEY_SCREEN_H_
 
-#include <stdbool.h>
-
 #include "fsm/base/slice.h"
 
 /* The most certificates accepted in one handshake: more than fit in a PEM string of

@@ -6,8 +6,6 @@
 #ifndef NODE_NET_TLS_SELF_TEST_H_
 #define NODE_NET_TLS_SELF_TEST_H_
 
-#include <stdbool.h>
-
 #include "fsm/base/check.h"
 
 #define SELF_TEST_WHY_LEN 480u

@@ -3,7 +3,6 @@
 #ifndef NODE_SERVER_BASE_MEMORY_CHECK_H_
 #define NODE_SERVER_BASE_MEMORY_CHECK_H_
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

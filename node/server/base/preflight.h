@@ -3,8 +3,6 @@
 #ifndef NODE_SERVER_BASE_PREFLIGHT_H_
 #define NODE_SERVER_BASE_PREFLIGHT_H_
 
-#include <stdbool.h>
-
 #include "node/config/config.h"
 #include "node/log/log.h"
 

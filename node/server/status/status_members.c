@@ -20,7 +20,7 @@
 #define WALL_DIFFERS_MS 60000u /* wall clocks within a minute count as agreeing */
 #define NAMES_LEN       512u
 
-_Static_assert(ROWS_MAX *MEMBERS_ROW_LEN <= FIELDS_MAX, "the list fits a reply");
+static_assert(ROWS_MAX * MEMBERS_ROW_LEN <= FIELDS_MAX, "the list fits a reply");
 
 /* A snapshot of all nodes that this node knows. */
 struct member_list {

@@ -104,9 +104,9 @@ UNIT(test_forked__an_unloaded_library_is_no_harm)
     const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
     void *library = dlopen(unit_build_path("libtenure.so"), RTLD_NOW | RTLD_LOCAL);
     assert_non_null(library);
-    __typeof__(&tenure_client_create) create = NULL;
-    __typeof__(&tenure_take) ask = NULL;
-    __typeof__(&tenure_client_destroy) destroy = NULL;
+    typeof(&tenure_client_create) create = NULL;
+    typeof(&tenure_take) ask = NULL;
+    typeof(&tenure_client_destroy) destroy = NULL;
     find(library, "tenure_client_create", &create);
     find(library, "tenure_take", &ask);
     find(library, "tenure_client_destroy", &destroy);
@@ -132,9 +132,9 @@ static bool stays_after_url(const char *path)
 {
     const struct tenure_options options = {.socket = "tenure://127.0.0.1?token_file=/dev/null"};
     void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);
-    __typeof__(&tenure_client_create) create = NULL;
-    __typeof__(&tenure_take) ask = NULL;
-    __typeof__(&tenure_client_destroy) destroy = NULL;
+    typeof(&tenure_client_create) create = NULL;
+    typeof(&tenure_take) ask = NULL;
+    typeof(&tenure_client_destroy) destroy = NULL;
     find(library, "tenure_client_create", &create);
     find(library, "tenure_take", &ask);
     find(library, "tenure_client_destroy", &destroy);

@@ -54,8 +54,8 @@ void journal_put(const struct journal_record *record)
         {.iov_base = (void *)(uintptr_t)record->bytes, .iov_len = record->len},
     };
     /* Not our own one, which would put it down as well. */
-    __typeof__(&writev) next =
-        __extension__(__typeof__(&writev)) dlsym(RTLD_NEXT, "writev");
+    typeof(&writev) next =
+        __extension__(typeof(&writev)) dlsym(RTLD_NEXT, "writev");
     if (next(journal_fd, parts, 2) != (ssize_t)(parts[0].iov_len + parts[1].iov_len)) {
         abort(); /* a journal with a gap would accuse the node */
     }

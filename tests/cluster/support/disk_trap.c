@@ -42,7 +42,6 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -58,7 +57,7 @@
 #define TRAP __attribute__((visibility("default")))
 
 /* The function of that name that would have been called, of the type of ours. */
-#define NEXT(name) (__extension__(__typeof__(&(name))) dlsym(RTLD_NEXT, #name))
+#define NEXT(name) (__extension__(typeof(&(name))) dlsym(RTLD_NEXT, #name))
 
 #define SECTOR_LEN 512u
 #define LOG_PLACE  "raft/open" /* stands for any open segment */

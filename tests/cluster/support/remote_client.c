@@ -58,9 +58,9 @@ static struct program *exiting; /* for the exit handler */
 static const char *exiting_key;
 static bool is_lingering;
 static bool has_destructor;
-static _Thread_local bool is_ending; /* this thread's next free in OpenSSL is slow */
+static thread_local bool is_ending; /* this thread's next free in OpenSSL is slow */
 static atomic_bool is_freeing;
-static _Thread_local bool is_slow; /* this thread pauses when it next decrypts */
+static thread_local bool is_slow; /* this thread pauses when it next decrypts */
 static atomic_bool is_decrypting;
 static atomic_bool has_decrypted;
 static bool is_interrupting;

@@ -2,7 +2,6 @@
  * which has a socket in between: system calls everywhere, times with an argument, on a machine that
  * does nothing else (`tests/bench/run direct`). */
 #include <sched.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -102,7 +102,7 @@ static void open_port(bool is_tcp, uint32_t connections_max)
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
     files.rlim_cur = files.rlim_max;
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &files), 0);
-    bed = (__typeof__(bed)){.folder = "/tmp/test_port.XXXXXX", .name_len = sizeof bed.name};
+    bed = (typeof(bed)){.folder = "/tmp/test_port.XXXXXX", .name_len = sizeof bed.name};
     assert_non_null(mkdtemp(bed.folder));
     (void)snprintf(bed.path, sizeof bed.path, "%s/api.sock", bed.folder);
     char why[512];

@@ -6,7 +6,6 @@
 #define TESTS_RAFT_DISK_DISK_BED_H_
 
 #include <raft.h>
-#include <stdbool.h>
 #include <uv.h>
 
 #include "raft/disk/disk.h"

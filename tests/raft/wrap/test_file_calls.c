@@ -1,6 +1,5 @@
 /* Files that libraft does not expect to be gone, or to be there. */
 #include <raft.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 #include <unistd.h>
 

@@ -35,7 +35,7 @@ struct fixture {
 
 static void set_up(struct fixture *fixture)
 {
-    static _Alignas(PART_LEN) char bytes[2 * PART_LEN];
+    static alignas(PART_LEN) char bytes[2 * PART_LEN];
     memset(bytes, 'a', PART_LEN);
     memset(bytes + PART_LEN, 'b', PART_LEN);
     *fixture = (struct fixture){.fd = open(".", O_TMPFILE | O_RDWR | O_DIRECT, 0600),
@@ -81,7 +81,7 @@ static int64_t write_in_pool(const struct fixture *fixture, struct iovec bytes, 
 /* The ring only overwrites: this makes a context that has written zeros up to `len`. */
 static void make_context(struct fixture *fixture, int64_t len)
 {
-    static _Alignas(PART_LEN) char zeros[PART_LEN];
+    static alignas(PART_LEN) char zeros[PART_LEN];
     assert_int_equal(io_make(1, &fixture->id), 0);
     assert_int_equal(write_in_pool(fixture, (struct iovec){zeros, PART_LEN}, 0), PART_LEN);
     assert_int_equal(write_in_pool(fixture, (struct iovec){zeros, PART_LEN}, len - PART_LEN),
@@ -90,7 +90,7 @@ static void make_context(struct fixture *fixture, int64_t len)
 
 static void expect_in_file(const struct fixture *fixture)
 {
-    static _Alignas(PART_LEN) char bytes[FILE_LEN];
+    static alignas(PART_LEN) char bytes[FILE_LEN];
     assert_int_equal(pread(fixture->fd, bytes, FILE_LEN, 0), FILE_LEN);
     assert_int_equal(bytes[PART_LEN - 1], 0);
     assert_memory_equal(bytes + PART_LEN, fixture->parts[0].iov_base, 2 * PART_LEN);
@@ -147,7 +147,7 @@ static unsigned long count_write_calls(void)
 
 UNIT(test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces)
 {
-    static _Alignas(PART_LEN) uint32_t words[2][(DISK_WRITE_LEN_MAX + PART_LEN) / 4];
+    static alignas(PART_LEN) uint32_t words[2][(DISK_WRITE_LEN_MAX + PART_LEN) / 4];
     for (uint32_t i = 0; i < sizeof words[0] / 4; i++) {
         words[0][i] = i;
     }
@@ -166,7 +166,7 @@ UNIT(test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces)
 /* Bytes that are not zero stand for unwritten blocks here, to show where the zeros go. */
 UNIT(test_log_write__a_short_write_prepares_the_blocks_after_it_once)
 {
-    static _Alignas(PART_LEN) char bytes[200 * 1024];
+    static alignas(PART_LEN) char bytes[200 * 1024];
     const int64_t prepared = PART_LEN + 128 * 1024;
     struct fixture fixture;
     set_up(&fixture);

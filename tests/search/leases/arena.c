@@ -8,7 +8,7 @@
 
 #define ALIGNMENT ((size_t)16)
 
-static _Alignas(ALIGNMENT) uint8_t arena[SEARCH_STATE_LEN_MAX];
+static alignas(ALIGNMENT) uint8_t arena[SEARCH_STATE_LEN_MAX];
 static size_t arena_len;
 
 size_t arena_save(uint8_t *out_bytes)

@@ -14,14 +14,14 @@
 #define GAPS_MAX   4u
 
 struct block {
-    _Alignas(ALIGNMENT) size_t len; /* of the bytes that follow */
+    alignas(ALIGNMENT) size_t len; /* of the bytes that follow */
     struct block *next_free;
 };
 
 static struct {
     size_t used_len;
     struct block *free_lists[LIST_COUNT];
-    _Alignas(ALIGNMENT) uint8_t bytes[SEARCH_STATE_LEN_MAX / 2];
+    alignas(ALIGNMENT) uint8_t bytes[SEARCH_STATE_LEN_MAX / 2];
 } arena;
 
 static struct {

@@ -409,8 +409,8 @@ static const struct step {
 };
 
 #define WHICH_COUNT 4u
-_Static_assert(WHICH_COUNT == CALLS_MAX, "a step can name each call");
-_Static_assert(WHICH_COUNT == MENU_MAX, "a step can name each place of a menu");
+static_assert(WHICH_COUNT == CALLS_MAX, "a step can name each call");
+static_assert(WHICH_COUNT == MENU_MAX, "a step can name each place of a menu");
 
 unsigned steps_count(void)
 {

@@ -2,7 +2,6 @@
 #ifndef TESTS_SIM_KEEPER_SCHEDULE_H_
 #define TESTS_SIM_KEEPER_SCHEDULE_H_
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SCHEDULE_STEPS 120u

@@ -31,7 +31,7 @@ struct message_head {
     uint64_t unix_ms;
     int64_t ttl_ms;
 };
-_Static_assert(sizeof(struct message_head) == 48, "padding would carry the node's memory along");
+static_assert(sizeof(struct message_head) == 48, "padding would carry the node's memory along");
 
 static uint32_t flag_if(bool condition, enum flag flag)
 {
