@@ -19,12 +19,12 @@ void fsm_query_describe(const struct fsm *fsm, struct slice ns, struct slice key
         out_view->used = PERMIT_ALL;
         const struct permit_set *set =
             lease_permits(lease_find(namespace_find(&fsm->table, ns), key));
-        for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+        for (uint32_t i = 0; set != nullptr && i < set->count; i++) {
             out_view->permits[out_view->permit_count++] = held_permit_request(&set->permits[i]);
         }
     }
     const struct semaphore *semaphore = semaphore_of(fsm, ns, key);
-    if (semaphore != NULL) {
+    if (semaphore != nullptr) {
         add_shares(semaphore, now_ms, out_view);
     }
 }
@@ -33,16 +33,16 @@ void fsm_query_shares(const struct fsm *fsm, const struct share_filter *filter, 
                       fsm_share_cb cb, void *ctx)
 {
     const struct semaphore *semaphore = semaphore_of(fsm, filter->ns, filter->key);
-    if (semaphore == NULL) {
+    if (semaphore == nullptr) {
         return;
     }
     const struct tally_node *holder =
         live_holder(tally_after(&semaphore->holders, filter->after), now_ms);
     const struct tally_node *waiter =
         live_waiter(tally_after(&semaphore->queue, filter->after), now_ms);
-    while (holder != NULL || waiter != NULL) {
+    while (holder != nullptr || waiter != nullptr) {
         struct share_view view;
-        if (waiter == NULL || (holder != NULL && holder->number < waiter->number)) {
+        if (waiter == nullptr || (holder != nullptr && holder->number < waiter->number)) {
             view = holder_view(holder);
             holder = live_holder(tally_next(holder), now_ms);
         } else {
@@ -59,13 +59,13 @@ void fsm_query_queues(const struct fsm *fsm, const struct fsm_filter *filter, ui
                       fsm_queue_cb cb, void *ctx)
 {
     const struct lease_namespace *ns = namespace_find(&fsm->table, filter->ns);
-    if (ns == NULL) {
+    if (ns == nullptr) {
         return;
     }
-    bool after = filter->after.base != NULL && slice_compare(filter->after, filter->prefix) >= 0;
+    bool after = filter->after.base != nullptr && slice_compare(filter->after, filter->prefix) >= 0;
     const struct tree_node *node = after ? tree_find_after(&ns->semaphores, filter->after)
                                          : tree_find_from(&ns->semaphores, filter->prefix);
-    for (; node != NULL && slice_starts_with(tree_key(node), filter->prefix);
+    for (; node != nullptr && slice_starts_with(tree_key(node), filter->prefix);
          node = tree_next(node)) {
         struct key_view view;
         fsm_query_describe(fsm, filter->ns, tree_key(node), now_ms, &view);
@@ -80,21 +80,21 @@ bool fsm_query_describe_shows_due(const struct fsm *fsm, struct slice ns, struct
 {
     const struct semaphore *semaphore = semaphore_of(fsm, ns, key);
     return fsm_query_shows_due(fsm, ns, key, true, now_ms) ||
-           (semaphore != NULL && (tally_total(&semaphore->holders).expiry_ms < now_ms ||
-                                  tally_total(&semaphore->queue).expiry_ms < now_ms));
+           (semaphore != nullptr && (tally_total(&semaphore->holders).expiry_ms < now_ms ||
+                                     tally_total(&semaphore->queue).expiry_ms < now_ms));
 }
 
 static const struct semaphore *semaphore_of(const struct fsm *fsm, struct slice ns_name,
                                             struct slice key)
 {
     const struct lease_namespace *ns = namespace_find(&fsm->table, ns_name);
-    return ns == NULL ? NULL : semaphore_find(ns, key);
+    return ns == nullptr ? nullptr : semaphore_find(ns, key);
 }
 
 /* Returns the first permit from `node` on whose lease is live, or NULL. */
 static const struct tally_node *live_holder(const struct tally_node *node, uint64_t now_ms)
 {
-    while (node != NULL && fsm_lease_dead(held_permit_of(node)->lease, now_ms)) {
+    while (node != nullptr && fsm_lease_dead(held_permit_of(node)->lease, now_ms)) {
         node = tally_next(node);
     }
     return node;
@@ -103,7 +103,7 @@ static const struct tally_node *live_holder(const struct tally_node *node, uint6
 /* Returns the first ticket from `node` on that has not expired, or NULL. */
 static const struct tally_node *live_waiter(const struct tally_node *node, uint64_t now_ms)
 {
-    while (node != NULL && node->own.expiry_ms < now_ms) {
+    while (node != nullptr && node->own.expiry_ms < now_ms) {
         node = tally_next(node);
     }
     return node;
@@ -114,20 +114,20 @@ static void add_shares(const struct semaphore *semaphore, uint64_t now_ms, struc
 {
     const struct tally_node *holder = live_holder(tally_after(&semaphore->holders, 0), now_ms);
     const struct tally_node *waiter = live_waiter(tally_after(&semaphore->queue, 0), now_ms);
-    if (holder != NULL || waiter != NULL) {
-        view->since_ms = min_u64(holder != NULL ? holder_view(holder).since_ms : UINT64_MAX,
-                                 waiter != NULL ? waiter_view(waiter).since_ms : UINT64_MAX);
+    if (holder != nullptr || waiter != nullptr) {
+        view->since_ms = min_u64(holder != nullptr ? holder_view(holder).since_ms : UINT64_MAX,
+                                 waiter != nullptr ? waiter_view(waiter).since_ms : UINT64_MAX);
     }
     struct tally_sum held = tally_total(&semaphore->holders);
     if (held.expiry_ms < now_ms || semaphore->ns->marked > 0) {
-        for (held = tally_sum_empty(); holder != NULL;
+        for (held = tally_sum_empty(); holder != nullptr;
              holder = live_holder(tally_next(holder), now_ms)) {
             held = tally_sum_add(held, holder->own);
         }
     }
     struct tally_sum queued = tally_total(&semaphore->queue);
     if (queued.expiry_ms < now_ms) {
-        for (queued = tally_sum_empty(); waiter != NULL;
+        for (queued = tally_sum_empty(); waiter != nullptr;
              waiter = live_waiter(tally_next(waiter), now_ms)) {
             queued = tally_sum_add(queued, waiter->own);
         }

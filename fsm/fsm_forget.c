@@ -49,19 +49,19 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm)
     const struct origin *origin = origin_table_longest_silent(&fsm->origins);
     if (fsm->marks.count > 0 || anything_waits(fsm) ||
         fsm_forgotten_end(fsm, expiry_first_ms(&fsm->owners.idle)) ||
-        (origin != NULL && silent_for_too_long(fsm, origin)) ||
+        (origin != nullptr && silent_for_too_long(fsm, origin)) ||
         fsm->table.tombstone_count > settings->tombstones_max ||
         fsm->origins.origins.count > settings->origins_max ||
         fsm->owners.departure_count > settings->tombstones_max) {
         return fsm->clock_ms;
     }
     uint64_t retention_ms = settings->tombstone_retention_ms;
-    uint64_t next_ms = lease == NULL ? EXPIRY_NEVER : past(lease_expiry_ms(lease), 0);
+    uint64_t next_ms = lease == nullptr ? EXPIRY_NEVER : past(lease_expiry_ms(lease), 0);
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->table.ages), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->table.floors), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->owners.idle), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->tickets.due), 0));
-    if (origin != NULL) {
+    if (origin != nullptr) {
         next_ms = min_u64(next_ms, past(origin->seen_ms, settings->origin_retention_ms));
     }
     return next_ms;
@@ -114,9 +114,9 @@ bool fsm_forgotten_after(struct fsm *fsm, uint64_t token)
 struct origin *fsm_find_live_origin(struct fsm *fsm, uint64_t number)
 {
     struct origin *origin = origin_find(&fsm->origins, number);
-    if (origin != NULL && silent_for_too_long(fsm, origin)) {
+    if (origin != nullptr && silent_for_too_long(fsm, origin)) {
         origin_forget(&fsm->origins, origin);
-        return NULL;
+        return nullptr;
     }
     return origin;
 }
@@ -127,12 +127,12 @@ static void sweep_leases(struct fsm *fsm)
 {
     uint64_t slice = fsm->settings.removal_slice;
     struct lease *lease;
-    for (uint64_t i = 0; i < slice && (lease = marks_first_lease(&fsm->marks)) != NULL; i++) {
+    for (uint64_t i = 0; i < slice && (lease = marks_first_lease(&fsm->marks)) != nullptr; i++) {
         fsm_lease_end_dead(fsm, lease);
     }
     for (uint64_t i = 0; i < slice; i++) {
         lease = lease_table_first_due(&fsm->table);
-        if (lease == NULL || lease_expiry_ms(lease) >= fsm->clock_ms) {
+        if (lease == nullptr || lease_expiry_ms(lease) >= fsm->clock_ms) {
             break;
         }
         fsm_lease_end_dead(fsm, lease);
@@ -153,8 +153,8 @@ static void sweep_tombstones(struct fsm *fsm)
     const struct settings *settings = &fsm->settings;
     for (uint64_t i = 0; i < settings->removal_slice; i++) {
         struct tombstone *tombstone = lease_table_oldest_tombstone(&fsm->table);
-        if (tombstone == NULL || (!fsm_forgotten_end(fsm, tombstone->ended_ms) &&
-                                  fsm->table.tombstone_count <= settings->tombstones_max)) {
+        if (tombstone == nullptr || (!fsm_forgotten_end(fsm, tombstone->ended_ms) &&
+                                     fsm->table.tombstone_count <= settings->tombstones_max)) {
             break;
         }
         tombstone_forget(&fsm->table, tombstone);
@@ -173,7 +173,7 @@ static void sweep_owners(struct fsm *fsm)
 {
     for (uint64_t removed = 0; removed < fsm->settings.removal_slice; removed++) {
         struct owner *owner = owner_index_first_idle(&fsm->owners);
-        if (owner == NULL || !fsm_forgotten_end(fsm, owner_idle_ms(&fsm->owners, owner))) {
+        if (owner == nullptr || !fsm_forgotten_end(fsm, owner_idle_ms(&fsm->owners, owner))) {
             break;
         }
         removed += owner->departure_count;
@@ -186,8 +186,8 @@ static void sweep_origins(struct fsm *fsm)
     const struct settings *settings = &fsm->settings;
     for (uint64_t removed = 0; removed < settings->removal_slice; removed++) {
         struct origin *origin = origin_table_longest_silent(&fsm->origins);
-        if (origin == NULL || (!silent_for_too_long(fsm, origin) &&
-                               fsm->origins.origins.count <= settings->origins_max)) {
+        if (origin == nullptr || (!silent_for_too_long(fsm, origin) &&
+                                  fsm->origins.origins.count <= settings->origins_max)) {
             break;
         }
         removed += origin->count;
@@ -203,7 +203,7 @@ static void sweep_floors(struct fsm *fsm)
     for (uint64_t i = 0; i < fsm->settings.removal_slice; i++) {
         struct expiry_node *node = expiry_first(&fsm->table.floors);
         uint64_t first_ms = expiry_first_ms(&fsm->table.floors);
-        if (node == NULL || !fsm_forgotten_end(fsm, first_ms)) {
+        if (node == nullptr || !fsm_forgotten_end(fsm, first_ms)) {
             break;
         }
         forgotten_add(&fsm->table.forgotten, first_ms, 0);
@@ -225,7 +225,7 @@ static bool anything_waits(const struct fsm *fsm)
     return fsm_forgotten_end(fsm, expiry_first_ms(&fsm->table.ages)) ||
            fsm_forgotten_end(fsm, expiry_first_ms(&fsm->table.floors)) ||
            fsm_forgotten_end(fsm, expiry_first_ms(&fsm->table.due)) ||
-           (mark != NULL && fsm_forgotten_end(fsm, mark->set_ms));
+           (mark != nullptr && fsm_forgotten_end(fsm, mark->set_ms));
 }
 
 static struct forgotten look_at_waiting(const struct fsm *fsm)

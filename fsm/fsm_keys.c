@@ -102,11 +102,11 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, uint64_t number,
     struct attempt attempt = {.fsm = fsm, .op = op, .row = row_of(op), .number = number};
     uint64_t hashes[LEASE_PREFETCH_MAX];
     for (uint32_t i = 0; i < op->key_count; i++) {
-        if (i % LEASE_PREFETCH_MAX == 0 && attempt.ns != NULL) {
+        if (i % LEASE_PREFETCH_MAX == 0 && attempt.ns != nullptr) {
             lease_prefetch(attempt.ns, &op->keys[i],
                            (uint32_t)min_u64(op->key_count - i, LEASE_PREFETCH_MAX), hashes);
             attempt.hash = hashes;
-        } else if (attempt.hash != NULL) {
+        } else if (attempt.hash != nullptr) {
             attempt.hash++;
         }
         attempt_key(&attempt, &op->keys[i], &fsm->outcomes[i]);
@@ -122,7 +122,7 @@ static bool adds_too_much(struct fsm *fsm, const struct op *op)
     const struct key_item *item = &op->keys[0];
     const struct lease *lease =
         fsm_find_live_lease(fsm, namespace_find(&fsm->table, op->ns), item->key);
-    return lease != NULL && lease->state == LEASE_STATE_OWN &&
+    return lease != nullptr && lease->state == LEASE_STATE_OWN &&
            slice_equal(owner_name(lease->owner), op->owner) &&
            (!item->has_if_token || item->if_token == lease->token) &&
            lease_expiry_ms(lease) - fsm->clock_ms + op->ttl_ms > TTL_MS_MAX;
@@ -131,16 +131,16 @@ static bool adds_too_much(struct fsm *fsm, const struct op *op)
 static void attempt_key(struct attempt *attempt, const struct key_item *item,
                         struct outcome *out_outcome)
 {
-    if (attempt->ns == NULL) {
+    if (attempt->ns == nullptr) {
         attempt->ns = namespace_find(&attempt->fsm->table, attempt->op->ns);
     }
-    if (attempt->owner == NULL && attempt->ns != NULL) {
+    if (attempt->owner == nullptr && attempt->ns != nullptr) {
         attempt->owner = owner_find(attempt->ns, attempt->op->owner);
     }
     *out_outcome = (struct outcome){0};
     attempt->item = item;
     attempt->outcome = out_outcome;
-    if (attempt->hash != NULL) {
+    if (attempt->hash != nullptr) {
         struct lease *found = lease_find_hashed(attempt->ns, item->key, *attempt->hash);
         attempt->lease = fsm_keep_if_live(attempt->fsm, attempt->ns, item->key, found);
     } else {
@@ -191,7 +191,7 @@ static enum row row_of(const struct op *op)
 
 static enum key_state key_state_of(const struct lease *lease, const struct owner *owner)
 {
-    if (lease == NULL) {
+    if (lease == nullptr) {
         return KEY_STATE_ABSENT;
     }
     bool self = lease->owner == owner;
@@ -276,8 +276,8 @@ static bool tombstone_forbids(const struct attempt *attempt)
 {
     uint64_t if_token = attempt->item->if_token;
     const struct tombstone *tombstone =
-        attempt->ns == NULL ? NULL : tombstone_find(attempt->ns, attempt->item->key);
-    if (tombstone == NULL) {
+        attempt->ns == nullptr ? nullptr : tombstone_find(attempt->ns, attempt->item->key);
+    if (tombstone == nullptr) {
         return fsm_forgotten_after(attempt->fsm, if_token);
     }
     if (tombstone->token < if_token) {
@@ -296,10 +296,11 @@ static bool identity_differs(const struct attempt *attempt)
 {
     struct slice present = lease_identity(attempt->lease);
     struct slice asked = attempt->item->identity;
-    if (op_matches_identity_strictly(attempt->op) && asked.base != NULL && present.base == NULL) {
+    if (op_matches_identity_strictly(attempt->op) && asked.base != nullptr &&
+        present.base == nullptr) {
         return true;
     }
-    return present.base != NULL && asked.base != NULL && !slice_equal(present, asked);
+    return present.base != nullptr && asked.base != nullptr && !slice_equal(present, asked);
 }
 
 static bool grace_runs(struct attempt *attempt)
@@ -325,12 +326,13 @@ static bool grace_runs(struct attempt *attempt)
 static bool permits_refuse(struct attempt *attempt)
 {
     struct lease_namespace *ns = attempt->ns;
-    if (ns == NULL || (ns->semaphores.count == 0 && attempt->op->permit_count == 0)) {
+    if (ns == nullptr || (ns->semaphores.count == 0 && attempt->op->permit_count == 0)) {
         return false;
     }
-    const struct lease *holder =
-        attempt->lease == NULL ? fsm_oldest_holder(attempt->fsm, ns, attempt->item->key) : NULL;
-    if (holder != NULL) {
+    const struct lease *holder = attempt->lease == nullptr
+                                     ? fsm_oldest_holder(attempt->fsm, ns, attempt->item->key)
+                                     : nullptr;
+    if (holder != nullptr) {
         attempt->outcome->holder = fsm_holder_of(attempt->fsm, holder);
         return refuse_attempt(attempt, attempt->row == ROW_REESTABLISH ? OUTCOME_KIND_LOST
                                                                        : OUTCOME_KIND_HELD);
@@ -344,16 +346,18 @@ static bool limit_refuses(struct attempt *attempt)
 {
     struct fsm *fsm = attempt->fsm;
     const struct policy_record *quota =
-        fsm->policy.count == 0 ? NULL
+        fsm->policy.count == 0 ? nullptr
                                : policy_find(&fsm->policy, POLICY_KIND_QUOTA, attempt->op->ns);
-    uint64_t per_namespace = quota != NULL ? quota->number : fsm->settings.leases_per_namespace_max;
+    uint64_t per_namespace =
+        quota != nullptr ? quota->number : fsm->settings.leases_per_namespace_max;
     while (lease_table_count(&fsm->table) >= fsm->settings.leases_max) {
-        if (!make_room(fsm, NULL)) {
+        if (!make_room(fsm, nullptr)) {
             attempt->outcome->limit = LIMIT_KIND_LEASES;
             return refuse_attempt(attempt, OUTCOME_KIND_UNAVAILABLE);
         }
     }
-    while (per_namespace > 0 && attempt->ns != NULL && attempt->ns->leases.count >= per_namespace) {
+    while (per_namespace > 0 && attempt->ns != nullptr &&
+           attempt->ns->leases.count >= per_namespace) {
         if (!make_room(fsm, attempt->ns)) {
             attempt->outcome->limit = LIMIT_KIND_LEASES_PER_NAMESPACE;
             return refuse_attempt(attempt, OUTCOME_KIND_UNAVAILABLE);
@@ -366,11 +370,12 @@ static bool limit_refuses(struct attempt *attempt)
  * NULL, because such leases must not count against a limit. Returns false if there is none. */
 static bool make_room(struct fsm *fsm, struct lease_namespace *ns)
 {
-    struct lease *lease = ns == NULL ? marks_first_lease(&fsm->marks) : namespace_first_marked(ns);
-    if (lease == NULL) {
-        lease = ns == NULL ? lease_table_first_due(&fsm->table) : namespace_first_due(ns);
+    struct lease *lease =
+        ns == nullptr ? marks_first_lease(&fsm->marks) : namespace_first_marked(ns);
+    if (lease == nullptr) {
+        lease = ns == nullptr ? lease_table_first_due(&fsm->table) : namespace_first_due(ns);
     }
-    if (lease == NULL || !fsm_lease_dead(lease, fsm->clock_ms)) {
+    if (lease == nullptr || !fsm_lease_dead(lease, fsm->clock_ms)) {
         return false;
     }
     fsm_lease_end_dead(fsm, lease);
@@ -440,7 +445,7 @@ static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
 static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind)
 {
     attempt->outcome->kind = kind;
-    if (attempt->lease != NULL) {
+    if (attempt->lease != nullptr) {
         attempt->outcome->holder = fsm_holder_of(attempt->fsm, attempt->lease);
     }
     return true;

@@ -18,23 +18,23 @@ bool fsm_is_overtaken(const struct fsm *fsm, const struct op *op)
         return true;
     }
     struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
-    if (ns == NULL) {
+    if (ns == nullptr) {
         return false;
     }
     const struct owner *owner = owner_find(ns, op->owner);
     for (uint32_t i = 0; i < op->key_count; i++) {
         const struct key_item *item = &op->keys[i];
         const struct lease *lease = lease_find(ns, item->key);
-        if (lease != NULL && lease->owner == owner && lease_is_newer(fsm, lease, op->seen) &&
+        if (lease != nullptr && lease->owner == owner && lease_is_newer(fsm, lease, op->seen) &&
             !(op->may_extend && only_extends(lease, op, item))) {
             return true;
         }
         const struct ticket *ticket = ticket_table_find(ns, item->key, op->owner);
-        if (ticket != NULL && ticket_overtakes(fsm, ticket, op)) {
+        if (ticket != nullptr && ticket_overtakes(fsm, ticket, op)) {
             return true;
         }
     }
-    if (op->kind != OP_KIND_RELEASE_ALL || owner == NULL) {
+    if (op->kind != OP_KIND_RELEASE_ALL || owner == nullptr) {
         return false;
     }
     for (const struct list *link = owner->own.prev; link != &owner->own; link = link->prev) {
@@ -68,7 +68,7 @@ static bool keeps_permits(const struct lease *lease, const struct op *op)
     for (uint32_t i = 0; i < op->permit_count; i++) {
         const struct held_permit *held = permit_set_find(lease_permits(lease), op->permits[i].key);
         struct tally_sum asked = permit_share(&op->permits[i], 0);
-        if (held == NULL || asked.weight > held->node.own.weight ||
+        if (held == nullptr || asked.weight > held->node.own.weight ||
             (asked.weight == held->node.own.weight && asked.limit != held->node.own.limit)) {
             return false;
         }
@@ -78,7 +78,7 @@ static bool keeps_permits(const struct lease *lease, const struct op *op)
 
 static bool keeps_bytes(struct slice present, struct slice asked)
 {
-    return asked.base == NULL || (present.base != NULL && slice_equal(present, asked));
+    return asked.base == nullptr || (present.base != nullptr && slice_equal(present, asked));
 }
 
 static bool ticket_overtakes(const struct fsm *fsm, const struct ticket *ticket,

@@ -16,12 +16,12 @@ struct semaphore *fsm_find_live_semaphore(struct fsm *fsm, struct lease_namespac
                                           struct slice key)
 {
     struct semaphore *semaphore = semaphore_find(ns, key);
-    if (semaphore == NULL) {
-        return NULL;
+    if (semaphore == nullptr) {
+        return nullptr;
     }
     end_dead_holders(fsm, semaphore);
     for (const struct tally_node *node;
-         (node = tally_first_expired(&semaphore->queue, fsm->clock_ms)) != NULL;) {
+         (node = tally_first_expired(&semaphore->queue, fsm->clock_ms)) != nullptr;) {
         ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket_place_of(node)->ticket);
     }
     return semaphore;
@@ -30,8 +30,9 @@ struct semaphore *fsm_find_live_semaphore(struct fsm *fsm, struct lease_namespac
 const struct lease *fsm_oldest_holder(struct fsm *fsm, struct lease_namespace *ns, struct slice key)
 {
     const struct semaphore *semaphore = fsm_find_live_semaphore(fsm, ns, key);
-    const struct tally_node *node = semaphore == NULL ? NULL : tally_after(&semaphore->holders, 0);
-    return node == NULL ? NULL : held_permit_of(node)->lease;
+    const struct tally_node *node =
+        semaphore == nullptr ? nullptr : tally_after(&semaphore->holders, 0);
+    return node == nullptr ? nullptr : held_permit_of(node)->lease;
 }
 
 bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
@@ -40,7 +41,7 @@ bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
     const struct op *op = request->op;
     CHECK(op->key_count == 1 || (op->kind != OP_KIND_ACQUIRE && op->permit_count == 0));
     struct permit whole_key = {.key = op->keys[0].key, .weight = 1, .exclusive = true};
-    bool full = op->kind == OP_KIND_ACQUIRE && request->lease == NULL &&
+    bool full = op->kind == OP_KIND_ACQUIRE && request->lease == nullptr &&
                 permit_blocked(fsm, request, &whole_key, &out_outcome->blocked);
     for (uint32_t i = 0; i < op->permit_count && !full; i++) {
         full = permit_blocked(fsm, request, &op->permits[i], &out_outcome->blocked);
@@ -64,7 +65,7 @@ bool fsm_merge_permits(const struct lease *lease, struct op *op,
     const struct permit_set *set = lease_permits(lease);
     uint32_t count = op->permit_count;
     memcpy(out_permits, op->permits, count * sizeof *out_permits);
-    for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+    for (uint32_t i = 0; set != nullptr && i < set->count; i++) {
         struct permit held = held_permit_request(&set->permits[i]);
         uint32_t at = 0;
         while (at < count && !slice_equal(out_permits[at].key, held.key)) {
@@ -88,7 +89,7 @@ bool fsm_permits_grow(const struct lease *lease, const struct op *op)
 {
     for (uint32_t i = 0; i < op->permit_count; i++) {
         const struct held_permit *held = permit_set_find(lease_permits(lease), op->permits[i].key);
-        if (held == NULL || held->node.own.weight < permit_share(&op->permits[i], 0).weight) {
+        if (held == nullptr || held->node.own.weight < permit_share(&op->permits[i], 0).weight) {
             return true;
         }
     }
@@ -103,10 +104,10 @@ void fsm_grant_permits(struct fsm *fsm, struct lease *lease, const struct op *op
         const struct held_permit *held = permit_set_find(lease_permits(lease), op->permits[i].key);
         grants[i] = (struct permit_grant){
             .permit = op->permits[i],
-            .number = held != NULL ? held->node.number : lease->token,
-            .since_ms = held != NULL ? held->since_ms : fsm->clock_ms,
+            .number = held != nullptr ? held->node.number : lease->token,
+            .since_ms = held != nullptr ? held->since_ms : fsm->clock_ms,
         };
-        if (held == NULL) {
+        if (held == nullptr) {
             mark_tombstone(fsm, lease, op->permits[i].key);
         }
     }
@@ -122,7 +123,7 @@ static void end_dead_holders(struct fsm *fsm, struct semaphore *semaphore)
     uint64_t upto = namespace_last_mark_token(semaphore->ns);
     if (upto > semaphore->searched_upto) {
         semaphore->searched_upto = upto;
-        for (node = tally_after(&semaphore->holders, 0); node != NULL;) {
+        for (node = tally_after(&semaphore->holders, 0); node != nullptr;) {
             struct lease *lease = held_permit_of(node)->lease;
             node = tally_next(node);
             if (fsm_lease_dead(lease, fsm->clock_ms)) {
@@ -130,7 +131,7 @@ static void end_dead_holders(struct fsm *fsm, struct semaphore *semaphore)
             }
         }
     }
-    while ((node = tally_first_expired(&semaphore->holders, fsm->clock_ms)) != NULL) {
+    while ((node = tally_first_expired(&semaphore->holders, fsm->clock_ms)) != nullptr) {
         fsm_lease_end_dead(fsm, held_permit_of(node)->lease);
     }
 }
@@ -142,14 +143,14 @@ static bool permit_blocked(struct fsm *fsm, const struct room_request *request,
 {
     struct tally_sum share = permit_share(permit, EXPIRY_NEVER);
     const struct held_permit *held = held_already(request, permit->key);
-    uint64_t held_weight = held != NULL ? held->node.own.weight : 0;
+    uint64_t held_weight = held != nullptr ? held->node.own.weight : 0;
     if (held_weight >= share.weight) {
         return false;
     }
-    uint64_t used = fsm_find_live_lease(fsm, request->ns, permit->key) != NULL ? PERMIT_ALL : 0;
+    uint64_t used = fsm_find_live_lease(fsm, request->ns, permit->key) != nullptr ? PERMIT_ALL : 0;
     struct tally_sum older = tally_sum_empty();
     const struct semaphore *semaphore = fsm_find_live_semaphore(fsm, request->ns, permit->key);
-    if (semaphore != NULL) {
+    if (semaphore != nullptr) {
         used += tally_total(&semaphore->holders).weight;
         older = tally_before(&semaphore->queue, request->number);
     }
@@ -172,7 +173,7 @@ static bool too_many_permits(const struct fsm *fsm, const struct room_request *r
     for (uint32_t i = 0; i < request->op->permit_count; i++) {
         struct slice key = request->op->permits[i].key;
         const struct semaphore *semaphore = semaphore_find(request->ns, key);
-        if (semaphore != NULL && held_already(request, key) == NULL &&
+        if (semaphore != nullptr && held_already(request, key) == nullptr &&
             semaphore->holders.tree.count >= fsm->settings.permits_per_key_max) {
             return true;
         }
@@ -182,7 +183,8 @@ static bool too_many_permits(const struct fsm *fsm, const struct room_request *r
 
 static const struct held_permit *held_already(const struct room_request *request, struct slice key)
 {
-    return request->lease == NULL ? NULL : permit_set_find(lease_permits(request->lease), key);
+    return request->lease == nullptr ? nullptr
+                                     : permit_set_find(lease_permits(request->lease), key);
 }
 
 /* Writes the key's tombstone as if `lease`, which gets a permit on the key, had held and released
@@ -199,7 +201,7 @@ static void mark_tombstone(struct fsm *fsm, const struct lease *lease, struct sl
         .ended_ms = fsm->clock_ms,
     };
     struct tombstone *tombstone = tombstone_find(lease_namespace(lease), key);
-    if (tombstone != NULL) {
+    if (tombstone != nullptr) {
         end.token = max_u64(end.token, tombstone->token);
         end.ended_ms = tombstone->ended_ms;
         tombstone_remove(&fsm->table, tombstone);

@@ -62,8 +62,8 @@ bool fsm_query_owner(const struct fsm *fsm, struct slice ns_name, struct slice k
                      struct lease_view *out_view)
 {
     const struct lease_namespace *ns = namespace_of(fsm, ns_name);
-    const struct lease *lease = ns == NULL ? NULL : lease_find(ns, key);
-    if (lease == NULL || fsm_lease_dead(lease, now_ms)) {
+    const struct lease *lease = ns == nullptr ? nullptr : lease_find(ns, key);
+    if (lease == nullptr || fsm_lease_dead(lease, now_ms)) {
         return false;
     }
     *out_view = view_of(lease);
@@ -73,27 +73,27 @@ bool fsm_query_owner(const struct fsm *fsm, struct slice ns_name, struct slice k
 bool fsm_query_has_ticket(const struct fsm *fsm, const struct op *op)
 {
     const struct lease_namespace *ns = namespace_of(fsm, op->ns);
-    return ns != NULL && ticket_table_find(ns, op->keys[0].key, op->owner) != NULL;
+    return ns != nullptr && ticket_table_find(ns, op->keys[0].key, op->owner) != nullptr;
 }
 
 uint64_t fsm_query_written_index(const struct fsm *fsm, struct slice ns_name, struct slice key)
 {
     const struct lease_namespace *ns = namespace_of(fsm, ns_name);
-    const struct lease *lease = ns == NULL ? NULL : lease_find(ns, key);
-    return lease == NULL || fsm_lease_dead(lease, fsm->clock_ms) ? 0 : lease->written_index;
+    const struct lease *lease = ns == nullptr ? nullptr : lease_find(ns, key);
+    return lease == nullptr || fsm_lease_dead(lease, fsm->clock_ms) ? 0 : lease->written_index;
 }
 
 bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns_name, struct slice key_or_prefix,
                          bool exact, uint64_t now_ms)
 {
     const struct lease_namespace *ns = namespace_of(fsm, ns_name);
-    if (ns == NULL || expiry_first_ms(&ns->due) >= now_ms) {
+    if (ns == nullptr || expiry_first_ms(&ns->due) >= now_ms) {
         return false; /* the usual case: no lease here has expired, so skip the lookup */
     }
     struct due_search search = {.key_or_prefix = key_or_prefix, .exact = exact};
     if (exact) {
         struct lease *lease = lease_find(ns, key_or_prefix);
-        return lease != NULL && lease_expiry_ms(lease) < now_ms && !lease_marked(lease);
+        return lease != nullptr && lease_expiry_ms(lease) < now_ms && !lease_marked(lease);
     }
     expiry_visit_due(&ns->due, now_ms, on_due, &search);
     return search.found;
@@ -108,11 +108,11 @@ bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns_name, struct sli
                          struct tombstone_view *out_view)
 {
     const struct lease_namespace *ns = namespace_of(fsm, ns_name);
-    if (ns == NULL) {
+    if (ns == nullptr) {
         return false;
     }
     const struct lease *lease = lease_find(ns, key);
-    if (lease != NULL) {
+    if (lease != nullptr) {
         if (!fsm_lease_dead(lease, fsm->clock_ms)) {
             return false;
         }
@@ -130,7 +130,7 @@ bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns_name, struct sli
         return true;
     }
     const struct tombstone *tombstone = tombstone_find(ns, key);
-    if (tombstone == NULL || fsm_forgotten_end(fsm, tombstone->ended_ms)) {
+    if (tombstone == nullptr || fsm_forgotten_end(fsm, tombstone->ended_ms)) {
         return false;
     }
     *out_view = (struct tombstone_view){
@@ -153,10 +153,10 @@ uint64_t fsm_unowned_since(const struct fsm *fsm, const struct lease_namespace *
 {
     uint64_t since_ms = fsm->lost_ms;
     uint64_t ended_ms = 0;
-    if (ns != NULL) {
+    if (ns != nullptr) {
         since_ms = max_u64(since_ms, ns->purged_ms);
     }
-    if (ns == NULL || !last_end(fsm, ns, key, &ended_ms)) {
+    if (ns == nullptr || !last_end(fsm, ns, key, &ended_ms)) {
         ended_ms = fsm_forgotten(fsm).until_ms;
     }
     return max_u64(since_ms, ended_ms);
@@ -167,12 +167,12 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
 {
     struct listing listing = {.filter = filter, .now_ms = now_ms, .cb = cb, .ctx = ctx};
     const struct lease_namespace *ns = namespace_of(fsm, filter->ns);
-    const struct owner *owner = NULL;
-    if (ns == NULL || !find_owner(ns, filter, &owner)) {
+    const struct owner *owner = nullptr;
+    if (ns == nullptr || !find_owner(ns, filter, &owner)) {
         return;
     }
     const struct lease *last = list_walked(ns, owner, &listing, walk_steps(ns, owner, filter));
-    if (last != NULL) {
+    if (last != nullptr) {
         struct fsm_filter rest = *filter;
         rest.after = lease_key(last);
         listing.filter = &rest;
@@ -186,24 +186,24 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
 uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter, uint64_t now_ms)
 {
     const struct lease_namespace *ns = namespace_of(fsm, filter->ns);
-    const struct owner *owner = NULL;
-    if (ns == NULL || !find_owner(ns, filter, &owner)) {
+    const struct owner *owner = nullptr;
+    if (ns == nullptr || !find_owner(ns, filter, &owner)) {
         return 0;
     }
-    if (filter->prefix.len == 0 && filter->after.base == NULL &&
-        (owner == NULL || ns->marked == 0)) {
+    if (filter->prefix.len == 0 && filter->after.base == nullptr &&
+        (owner == nullptr || ns->marked == 0)) {
         struct due_count due = {.owner = owner, .state = filter->state};
         expiry_visit_due(&ns->due, now_ms, on_due_counted, &due);
-        return (owner == NULL ? unmarked(ns, filter->state) : held(ns, owner, filter->state)) -
+        return (owner == nullptr ? unmarked(ns, filter->state) : held(ns, owner, filter->state)) -
                due.count;
     }
-    if (owner != NULL) {
-        return collect(owner, filter, now_ms, NULL);
+    if (owner != nullptr) {
+        return collect(owner, filter, now_ms, nullptr);
     }
     uint64_t count = 0;
     const struct listing listing = {
         .filter = filter, .now_ms = now_ms, .cb = on_view, .ctx = &count};
-    (void)list_walked(ns, NULL, &listing, UINT64_MAX);
+    (void)list_walked(ns, nullptr, &listing, UINT64_MAX);
     return count;
 }
 
@@ -212,10 +212,10 @@ struct slice fsm_query_next_namespace(const struct fsm *fsm, struct slice after)
     const struct tree *namespaces = &fsm->table.namespaces;
     struct tree_node *node =
         after.len == 0 ? tree_first(namespaces) : tree_find_after(namespaces, after);
-    while (node != NULL && CONTAINER_OF(node, struct lease_namespace, node)->leases.count == 0) {
+    while (node != nullptr && CONTAINER_OF(node, struct lease_namespace, node)->leases.count == 0) {
         node = tree_next(node);
     }
-    return node == NULL ? (struct slice){0} : tree_key(node);
+    return node == nullptr ? (struct slice){0} : tree_key(node);
 }
 
 static struct lease_namespace *namespace_of(const struct fsm *fsm, struct slice ns_name)
@@ -229,13 +229,13 @@ static bool last_end(const struct fsm *fsm, const struct lease_namespace *ns, st
                      uint64_t *out_ended_ms)
 {
     const struct lease *lease = lease_find(ns, key);
-    if (lease != NULL) {
+    if (lease != nullptr) {
         CHECK(fsm_lease_dead(lease, fsm->clock_ms));
         *out_ended_ms = fsm_dead_end(lease).ended_ms;
         return !fsm_forgotten_end(fsm, *out_ended_ms);
     }
     const struct tombstone *tombstone = tombstone_find(ns, key);
-    if (tombstone == NULL) {
+    if (tombstone == nullptr) {
         return false;
     }
     *out_ended_ms = tombstone->ended_ms;
@@ -264,7 +264,7 @@ static bool filter_passes(const struct fsm_filter *filter, const struct lease *l
 {
     return (filter->state == 0 || filter->state == lease->state) &&
            slice_starts_with(lease_key(lease), filter->prefix) &&
-           (filter->after.base == NULL || slice_compare(lease_key(lease), filter->after) > 0);
+           (filter->after.base == nullptr || slice_compare(lease_key(lease), filter->after) > 0);
 }
 
 /* Looks up the filter's owner, or outputs NULL if the filter has none. Returns false if that owner
@@ -272,8 +272,8 @@ static bool filter_passes(const struct fsm_filter *filter, const struct lease *l
 static bool find_owner(const struct lease_namespace *ns, const struct fsm_filter *filter,
                        const struct owner **out_owner)
 {
-    *out_owner = filter->owner.base == NULL ? NULL : owner_find(ns, filter->owner);
-    return filter->owner.base == NULL || *out_owner != NULL;
+    *out_owner = filter->owner.base == nullptr ? nullptr : owner_find(ns, filter->owner);
+    return filter->owner.base == nullptr || *out_owner != nullptr;
 }
 
 /* Counts the stored leases in `state` (0: either) of one owner, or of the namespace if `owner` is
@@ -281,8 +281,8 @@ static bool find_owner(const struct lease_namespace *ns, const struct fsm_filter
 static uint64_t held(const struct lease_namespace *ns, const struct owner *owner,
                      enum lease_state state)
 {
-    uint64_t own = owner != NULL ? owner->own_count : ns->own_count;
-    uint64_t del = owner != NULL ? owner_del_count(owner) : ns->del_count;
+    uint64_t own = owner != nullptr ? owner->own_count : ns->own_count;
+    uint64_t del = owner != nullptr ? owner_del_count(owner) : ns->del_count;
     return (state == LEASE_STATE_DEL ? 0 : own) + (state == LEASE_STATE_OWN ? 0 : del);
 }
 
@@ -296,7 +296,7 @@ static uint64_t unmarked(const struct lease_namespace *ns, enum lease_state stat
         return all;
     }
     const struct fsm_filter filter = {.state = LEASE_STATE_DEL};
-    uint64_t del = ns->purge_upto == 0 ? ns->del_count : collect_unpurged(ns, &filter, 0, NULL);
+    uint64_t del = ns->purge_upto == 0 ? ns->del_count : collect_unpurged(ns, &filter, 0, nullptr);
     return state == LEASE_STATE_DEL ? del : all - del;
 }
 
@@ -307,10 +307,10 @@ static uint64_t unmarked(const struct lease_namespace *ns, enum lease_state stat
 static uint64_t walk_steps(const struct lease_namespace *ns, const struct owner *owner,
                            const struct fsm_filter *filter)
 {
-    if (owner == NULL && ns->marked == 0 && (filter->state == 0 || filter->prefix.len > 0)) {
+    if (owner == nullptr && ns->marked == 0 && (filter->state == 0 || filter->prefix.len > 0)) {
         return UINT64_MAX; /* a prefix says where to walk */
     }
-    uint64_t owners = owner == NULL && ns->purge_upto == 0 ? ns->owners.count : 1;
+    uint64_t owners = owner == nullptr && ns->purge_upto == 0 ? ns->owners.count : 1;
     return owners + min_u64(held(ns, owner, filter->state), unmarked(ns, 0)) * SORT_STEPS;
 }
 
@@ -320,24 +320,24 @@ static const struct lease *list_walked(const struct lease_namespace *ns, const s
                                        const struct listing *listing, uint64_t steps)
 {
     const struct fsm_filter *filter = listing->filter;
-    bool after = filter->after.base != NULL && slice_compare(filter->after, filter->prefix) >= 0;
+    bool after = filter->after.base != nullptr && slice_compare(filter->after, filter->prefix) >= 0;
     struct key_order_walk walk = after ? key_order_after(&ns->leases, filter->after)
                                        : key_order_from(&ns->leases, filter->prefix);
-    const struct lease *passed = NULL;
-    for (const struct lease *lease; (lease = key_order_next(&walk)) != NULL; passed = lease) {
+    const struct lease *passed = nullptr;
+    for (const struct lease *lease; (lease = key_order_next(&walk)) != nullptr; passed = lease) {
         if (steps-- == 0) {
             return passed;
         }
         if (!slice_starts_with(lease_key(lease), filter->prefix)) {
-            return NULL; /* every later key is beyond the prefix too */
+            return nullptr; /* every later key is beyond the prefix too */
         }
-        bool wanted = (owner == NULL || lease->owner == owner) &&
+        bool wanted = (owner == nullptr || lease->owner == owner) &&
                       !fsm_lease_dead(lease, listing->now_ms) && filter_passes(filter, lease);
         if (wanted && !show(listing, lease)) {
-            return NULL;
+            return nullptr;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void list_sorted(const struct lease_namespace *ns, const struct owner *owner,
@@ -350,12 +350,12 @@ static void list_sorted(const struct lease_namespace *ns, const struct owner *ow
     }
     const struct lease **leases = xmalloc(room * sizeof(const struct lease *));
     size_t count = 0;
-    if (owner != NULL) {
+    if (owner != nullptr) {
         count = collect(owner, filter, listing->now_ms, leases);
     } else if (ns->purge_upto != 0) {
         count = collect_unpurged(ns, filter, listing->now_ms, leases);
     } else {
-        for (struct tree_node *node = tree_first(&ns->owners); node != NULL;
+        for (struct tree_node *node = tree_first(&ns->owners); node != nullptr;
              node = tree_next(node)) {
             count += collect(CONTAINER_OF(node, struct owner, node), filter, listing->now_ms,
                              leases + count);
@@ -383,9 +383,9 @@ static size_t collect(const struct owner *owner, const struct fsm_filter *filter
     if (filter->state != LEASE_STATE_DEL) {
         count += collect_list(&owner->own, filter, now_ms, out_leases);
     }
-    if (filter->state != LEASE_STATE_OWN && owner->del != NULL) {
+    if (filter->state != LEASE_STATE_OWN && owner->del != nullptr) {
         count += collect_list(&owner->del->leases, filter, now_ms,
-                              out_leases == NULL ? NULL : out_leases + count);
+                              out_leases == nullptr ? nullptr : out_leases + count);
     }
     return count;
 }
@@ -398,7 +398,7 @@ static size_t collect_one(const struct lease *lease, const struct fsm_filter *fi
     if (fsm_lease_dead(lease, now_ms) || !filter_passes(filter, lease)) {
         return 0;
     }
-    if (out_leases != NULL) {
+    if (out_leases != nullptr) {
         out_leases[idx] = lease;
     }
     return 1;
@@ -457,7 +457,7 @@ static bool on_due_counted(void *ctx, struct expiry_node *node)
 {
     struct due_count *due = ctx;
     const struct lease *lease = lease_of_due_node(node);
-    due->count += !lease_marked(lease) && (due->owner == NULL || due->owner == lease->owner) &&
+    due->count += !lease_marked(lease) && (due->owner == nullptr || due->owner == lease->owner) &&
                   (due->state == 0 || due->state == lease->state);
     return true;
 }

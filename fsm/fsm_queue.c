@@ -20,16 +20,16 @@ static void add_wakeup(struct fsm *fsm, const struct lease_namespace *ns, struct
 void fsm_apply_acquire(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct ticket *ticket = find_live_ticket(fsm, op);
-    if (ticket != NULL && !fsm_ticket_matches(ticket, op)) {
+    if (ticket != nullptr && !fsm_ticket_matches(ticket, op)) {
         ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket);
-        ticket = NULL;
+        ticket = nullptr;
     }
-    fsm_apply_keys(fsm, op, ticket != NULL ? ticket->record.number : UINT64_MAX, out_result);
+    fsm_apply_keys(fsm, op, ticket != nullptr ? ticket->record.number : UINT64_MAX, out_result);
     CHECK(out_result->outcome_count == 1);
     struct outcome *outcome = &fsm->outcomes[0];
     if (op->ticket && may_queue(fsm, op, outcome)) {
         write_ticket(fsm, op, ticket, outcome);
-    } else if (ticket != NULL && (op->ticket || outcome->kind == OUTCOME_KIND_GRANTED)) {
+    } else if (ticket != nullptr && (op->ticket || outcome->kind == OUTCOME_KIND_GRANTED)) {
         ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket);
     }
 }
@@ -37,7 +37,7 @@ void fsm_apply_acquire(struct fsm *fsm, const struct op *op, struct result *out_
 void fsm_apply_withdraw(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct ticket *ticket = find_live_ticket(fsm, op);
-    if (ticket != NULL) {
+    if (ticket != nullptr) {
         ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket);
         out_result->count = 1;
     }
@@ -72,13 +72,13 @@ bool fsm_remove_expired_ticket(struct fsm *fsm)
  * puts its key on the list again. */
 void fsm_wake(struct fsm *fsm)
 {
-    for (struct list *link; (link = list_pop(&fsm->semaphores.changed)) != NULL;) {
+    for (struct list *link; (link = list_pop(&fsm->semaphores.changed)) != nullptr;) {
         struct semaphore *semaphore = CONTAINER_OF(link, struct semaphore, changed_link);
         if (semaphore->permit_ended && semaphore->holders.tree.count == 0) {
-            add_wakeup(fsm, semaphore->ns, semaphore_key(semaphore), slice_from(NULL, 0));
+            add_wakeup(fsm, semaphore->ns, semaphore_key(semaphore), slice_from(nullptr, 0));
         }
         semaphore->permit_ended = false;
-        if (lease_find(semaphore->ns, semaphore_key(semaphore)) == NULL) {
+        if (lease_find(semaphore->ns, semaphore_key(semaphore)) == nullptr) {
             wake_sleepers(fsm, semaphore);
         }
         semaphore_free_if_empty(&fsm->semaphores, &fsm->table, semaphore);
@@ -101,10 +101,11 @@ static struct ticket *find_live_ticket(struct fsm *fsm, const struct op *op)
 {
     CHECK(op->key_count == 1);
     const struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
-    struct ticket *ticket = ns == NULL ? NULL : ticket_table_find(ns, op->keys[0].key, op->owner);
-    if (ticket != NULL && ticket->record.expiry_ms < fsm->clock_ms) {
+    struct ticket *ticket =
+        ns == nullptr ? nullptr : ticket_table_find(ns, op->keys[0].key, op->owner);
+    if (ticket != nullptr && ticket->record.expiry_ms < fsm->clock_ms) {
         ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket);
-        return NULL;
+        return nullptr;
     }
     return ticket;
 }
@@ -117,7 +118,7 @@ static bool may_queue(const struct fsm *fsm, const struct op *op, const struct o
         return false;
     }
     const struct lease *lease = lease_find(namespace_find(&fsm->table, op->ns), op->keys[0].key);
-    return lease == NULL || !slice_equal(owner_name(lease->owner), op->owner);
+    return lease == nullptr || !slice_equal(owner_name(lease->owner), op->owner);
 }
 
 /* Replaces the caller's ticket `old`, which may be NULL, by one for this refusal. If that would
@@ -135,7 +136,8 @@ static void write_ticket(struct fsm *fsm, const struct op *op, struct ticket *ol
         .permit_count = op->permit_count,
         .place_count = count_places(op, outcome),
     };
-    bool is_shared = old != NULL && op->ordered && position_before(op->seen, old->record.written);
+    bool is_shared =
+        old != nullptr && op->ordered && position_before(op->seen, old->record.written);
     if (is_shared) { /* the ticket stays that of the newer wait, which alone may withdraw it */
         CHECK(op->may_share_ticket);
         record.written = old->record.written;
@@ -144,7 +146,7 @@ static void write_ticket(struct fsm *fsm, const struct op *op, struct ticket *ol
         record.written = fsm_position(fsm);
     }
     uint32_t places_before = 0;
-    if (old != NULL) {
+    if (old != nullptr) {
         record.number = old->record.number;
         record.since_ms = old->record.since_ms;
         places_before = old->record.place_count;
@@ -187,7 +189,8 @@ static enum limit_kind limit_reached(struct fsm *fsm, struct lease_namespace *ns
     for (uint32_t i = places_before; i < record->place_count; i++) {
         const struct semaphore *semaphore =
             fsm_find_live_semaphore(fsm, ns, ticket_record_need(record, i).key);
-        if (semaphore != NULL && semaphore->queue.tree.count >= fsm->settings.tickets_per_key_max) {
+        if (semaphore != nullptr &&
+            semaphore->queue.tree.count >= fsm->settings.tickets_per_key_max) {
             return LIMIT_KIND_TICKETS_PER_KEY;
         }
     }

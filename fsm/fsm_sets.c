@@ -16,8 +16,8 @@ static bool on_due(void *ctx, struct expiry_node *node);
 void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
-    struct owner *owner = ns == NULL ? NULL : owner_find(ns, op->owner);
-    if (owner == NULL) {
+    struct owner *owner = ns == nullptr ? nullptr : owner_find(ns, op->owner);
+    if (owner == nullptr) {
         out_result->set_version = fsm->owners.forgotten_version;
         out_result->list_again =
             op->has_set_version && op->set_version != fsm->owners.forgotten_version;
@@ -46,8 +46,8 @@ void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *ou
 void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
-    struct owner *owner = ns == NULL ? NULL : owner_find(ns, op->owner);
-    if (owner == NULL) {
+    struct owner *owner = ns == nullptr ? nullptr : owner_find(ns, op->owner);
+    if (owner == nullptr) {
         return;
     }
     uint64_t covered = 0;
@@ -96,8 +96,8 @@ bool fsm_query_had_set_version(const struct fsm *fsm, struct slice ns_name, stru
                                uint64_t version)
 {
     const struct lease_namespace *ns = namespace_find(&fsm->table, ns_name);
-    const struct owner *owner = ns == NULL ? NULL : owner_find(ns, name);
-    if (owner == NULL) {
+    const struct owner *owner = ns == nullptr ? nullptr : owner_find(ns, name);
+    if (owner == nullptr) {
         return version == fsm->owners.forgotten_version;
     }
     for (const struct list *link = owner->departures.prev; link != &owner->departures;

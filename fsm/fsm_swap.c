@@ -19,13 +19,13 @@ void fsm_apply_swap(struct fsm *fsm, const struct op *op, struct result *out_res
     CHECK(op->key_count == 1);
     const struct key_item *item = &op->keys[0];
     struct lease *lease = fsm_find_live_lease(fsm, namespace_find(&fsm->table, op->ns), item->key);
-    if (lease == NULL && !item->has_if_token) {
+    if (lease == nullptr && !item->has_if_token) {
         create(fsm, op, out_result);
         return;
     }
     fsm_reserve_outcomes(fsm, 1);
     struct outcome *outcome = fsm->outcomes;
-    if (lease == NULL || !item->has_if_token || lease->token != item->if_token ||
+    if (lease == nullptr || !item->has_if_token || lease->token != item->if_token ||
         lease_expiry_ms(lease) != op->if_expiry_ms) {
         *outcome = (struct outcome){.kind = OUTCOME_KIND_LAPSED};
     } else {
@@ -45,7 +45,7 @@ static void create(struct fsm *fsm, const struct op *op, struct result *out_resu
 
 static struct outcome change(struct fsm *fsm, const struct op *op, struct lease *lease)
 {
-    bool replaces = op->keys[0].meta.base != NULL;
+    bool replaces = op->keys[0].meta.base != nullptr;
     if (!replaces && op->ttl_ms == 0) {
         fsm_lease_end(fsm, lease, END_REASON_RELEASED, fsm->clock_ms);
         return (struct outcome){.kind = OUTCOME_KIND_RELEASED};

@@ -80,23 +80,23 @@ struct embedded_stop *embedded_stop_create(const struct io *io, const char *sock
     stop->users = 1;
     stop->pid = getpid();
     stop->joint.limit_ns = LIMIT_NS;
-    CHECK(pthread_mutex_init(&stop->mutex, NULL) == 0);
+    CHECK(pthread_mutex_init(&stop->mutex, nullptr) == 0);
     (void)snprintf(stop->prefix, sizeof stop->prefix,
                    "%016" PRIx64 ":%d:", atomic_load(&process_nonce), (int)stop->pid);
     char owner[sizeof stop->prefix + 16];
     (void)snprintf(owner, sizeof owner, "%s%u", stop->prefix, atomic_fetch_add(&node_serial, 1));
     const struct tenure_options options = {
         .socket = socket, .ns = TENURE_NAMESPACE_DEFAULT, .owner = owner};
-    if (client_create_with(io, &options, &stop->joint.client, NULL) != TENURE_ERROR_NONE) {
+    if (client_create_with(io, &options, &stop->joint.client, nullptr) != TENURE_ERROR_NONE) {
         on_release(&stop->host);
-        return NULL;
+        return nullptr;
     }
     return stop;
 }
 
 void embedded_stop_attach(struct embedded_stop *stop, struct tenure_client *client)
 {
-    if (stop != NULL) {
+    if (stop != nullptr) {
         atomic_fetch_add(&stop->users, 1);
         client->host = &stop->host;
     }
@@ -104,14 +104,14 @@ void embedded_stop_attach(struct embedded_stop *stop, struct tenure_client *clie
 
 void embedded_stop_announce(struct embedded_stop *stop)
 {
-    if (stop != NULL) {
+    if (stop != nullptr) {
         count_shutdown(stop, 1);
     }
 }
 
 static bool is_needed(struct embedded_stop *stop)
 {
-    stop->joint.ignored_prefix = atomic_load(&running_shutdowns) == 0 ? stop->prefix : NULL;
+    stop->joint.ignored_prefix = atomic_load(&running_shutdowns) == 0 ? stop->prefix : nullptr;
     return joint_stop_needs_node(&stop->joint);
 }
 
@@ -124,7 +124,7 @@ void embedded_stop_finish(struct embedded_stop *stop)
     joint_stop_begin(&stop->joint);
     joint_stop_withdraw(&stop->joint);
     while (is_needed(stop)) {
-        (void)poll(NULL, 0, POLL_MS);
+        (void)poll(nullptr, 0, POLL_MS);
     }
     tenure_client_destroy(stop->joint.client);
     on_release(&stop->host);

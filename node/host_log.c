@@ -31,14 +31,14 @@ static size_t on_lines(void *ctx, struct slice lines)
 
 bool host_log_create(const struct tenure_node_options *options, struct host_log **out_log)
 {
-    if (options->on_log == NULL) {
-        *out_log = NULL;
+    if (options->on_log == nullptr) {
+        *out_log = nullptr;
         return true;
     }
     struct host_log *log = xcalloc(1, sizeof *log);
     log->options = *options;
     log->writer = line_writer_create(on_lines, log);
-    if (log->writer == NULL) {
+    if (log->writer == nullptr) {
         free(log);
         return false;
     }
@@ -49,12 +49,12 @@ bool host_log_create(const struct tenure_node_options *options, struct host_log 
 bool host_log_destroy(struct host_log *log)
 {
     host_log_flush_last(log);
-    return log == NULL || line_writer_abandon(log->writer);
+    return log == nullptr || line_writer_abandon(log->writer);
 }
 
 bool host_log_write(struct host_log *log, enum log_level level, struct slice line)
 {
-    if (log == NULL) {
+    if (log == nullptr) {
         return true;
     }
     uint8_t queued[1 + LOG_LINE_LEN_MAX];
@@ -72,14 +72,14 @@ bool host_log_write(struct host_log *log, enum log_level level, struct slice lin
 
 void host_log_flush(struct host_log *log)
 {
-    if (log != NULL) {
+    if (log != nullptr) {
         line_writer_flush(log->writer);
     }
 }
 
 void host_log_flush_last(struct host_log *log)
 {
-    if (log != NULL) {
+    if (log != nullptr) {
         line_writer_flush(log->writer);
         atomic_store(&log->skips_to_last, true);
         line_writer_flush(log->writer);

@@ -101,13 +101,13 @@ struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
     struct tenure_node *node = create(options);
     if (!read_arguments(options->arguments, &node->config, out_failure)) {
         destroy(node);
-        return NULL;
+        return nullptr;
     }
     if (!host_log_create(options, &node->log) || !sleeper_thread(&node->thread, run, node)) {
         (void)host_log_destroy(node->log);
         destroy(node);
         say_failure(out_failure, STATUS_NO_MEMORY, "can't create a thread for the node");
-        return NULL;
+        return nullptr;
     }
     if (wait_for_start(node)) {
         host_log_flush(node->log);
@@ -115,7 +115,7 @@ struct tenure_node *tenure_node_start(const struct tenure_node_options *options,
     }
     say_start_failure(node, out_failure);
     (void)tenure_node_stop(node);
-    return NULL;
+    return nullptr;
 }
 
 bool tenure_node_ready(struct tenure_node *node, uint64_t wait_ms)
@@ -142,11 +142,11 @@ struct tenure_client *tenure_node_client(struct tenure_node *node,
                                          const struct tenure_options *options,
                                          struct tenure_failure *out_failure)
 {
-    struct tenure_options given = options == NULL ? (struct tenure_options){0} : *options;
-    struct tenure_client *client = NULL;
+    struct tenure_options given = options == nullptr ? (struct tenure_options){0} : *options;
+    struct tenure_client *client = nullptr;
     given.socket = node->config.socket;
     (void)client_create_with(inproc_io(node->direct), &given, &client, out_failure);
-    if (client != NULL) {
+    if (client != nullptr) {
         embedded_stop_attach(node->joint_stop, client);
     }
     return client;
@@ -154,22 +154,22 @@ struct tenure_client *tenure_node_client(struct tenure_node *node,
 
 void tenure_node_announce_stop(struct tenure_node *node)
 {
-    if (node != NULL) {
+    if (node != nullptr) {
         embedded_stop_announce(node->joint_stop);
     }
 }
 
 bool tenure_node_stop(struct tenure_node *node)
 {
-    if (node == NULL || node->pid != getpid()) {
+    if (node == nullptr || node->pid != getpid()) {
         return true;
     }
     if (atomic_exchange(&node->stops, true)) {
         return false; /* only a node that has failed outlives its stop */
     }
-    if (node->joint_stop != NULL) {
+    if (node->joint_stop != nullptr) {
         embedded_stop_finish(node->joint_stop);
-        node->joint_stop = NULL;
+        node->joint_stop = nullptr;
     }
     (void)pthread_mutex_lock(&node->mutex);
     if (node->phase == PHASE_RUNNING) {
@@ -185,7 +185,7 @@ bool tenure_node_stop(struct tenure_node *node)
         (void)pthread_detach(node->thread);
         return false;
     }
-    (void)pthread_join(node->thread, NULL);
+    (void)pthread_join(node->thread, nullptr);
     destroy(node);
     return log_ended;
 }
@@ -194,7 +194,7 @@ static bool read_arguments(const char *const *arguments, struct config *out_conf
                            struct tenure_failure *out_failure)
 {
     int count = 0;
-    while (arguments != NULL && arguments[count] != NULL) {
+    while (arguments != nullptr && arguments[count] != nullptr) {
         count++;
     }
     char **words = xcalloc((size_t)count + 1, sizeof *words);
@@ -217,8 +217,8 @@ static bool read_arguments(const char *const *arguments, struct config *out_conf
 
 static void say_failure(struct tenure_failure *out_failure, enum status status, const char *text)
 {
-    (void)failure_set(out_failure, status, (struct slice){0}, NULL);
-    if (out_failure != NULL) {
+    (void)failure_set(out_failure, status, (struct slice){0}, nullptr);
+    if (out_failure != nullptr) {
         size_t len = strnlen(text, sizeof out_failure->message - 1);
         memcpy(out_failure->message, text, len);
         out_failure->message[len] = '\0';
@@ -236,10 +236,10 @@ static void say_start_failure(const struct tenure_node *node, struct tenure_fail
         status = disk_failed ? STATUS_IO : STATUS_INVALID;
     }
     const char *event = strstr(node->why, "event=");
-    say_failure(out_failure, status, event == NULL ? "the node did not start" : event);
-    if (out_failure != NULL && status == STATUS_IN_USE) {
+    say_failure(out_failure, status, event == nullptr ? "the node did not start" : event);
+    if (out_failure != nullptr && status == STATUS_IN_USE) {
         out_failure->error = TENURE_ERROR_UNAVAILABLE;
-    } else if (out_failure != NULL && status == STATUS_IO && !disk_failed) {
+    } else if (out_failure != nullptr && status == STATUS_IO && !disk_failed) {
         out_failure->error = TENURE_ERROR_INVALID;
     }
 }
@@ -251,7 +251,8 @@ static struct tenure_node *create(const struct tenure_node_options *options)
     node->options = *options;
     node->pid = getpid();
     pthread_condattr_t attributes;
-    CHECK(pthread_mutex_init(&node->mutex, NULL) == 0 && pthread_condattr_init(&attributes) == 0 &&
+    CHECK(pthread_mutex_init(&node->mutex, nullptr) == 0 &&
+          pthread_condattr_init(&attributes) == 0 &&
           pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC) == 0 &&
           pthread_cond_init(&node->changed, &attributes) == 0);
     (void)pthread_condattr_destroy(&attributes);
@@ -260,7 +261,7 @@ static struct tenure_node *create(const struct tenure_node_options *options)
 
 static void destroy(struct tenure_node *node)
 {
-    if (node->direct != NULL) {
+    if (node->direct != nullptr) {
         inproc_destroy(node->direct);
     }
     (void)pthread_cond_destroy(&node->changed);
@@ -276,7 +277,7 @@ static bool wait_for_start(struct tenure_node *node)
     while (node->phase == PHASE_STARTING) {
         (void)pthread_cond_wait(&node->changed, &node->mutex);
     }
-    bool started = node->phase != PHASE_FAILED && node->core != NULL;
+    bool started = node->phase != PHASE_FAILED && node->core != nullptr;
     (void)pthread_mutex_unlock(&node->mutex);
     return started;
 }
@@ -305,7 +306,7 @@ static void *run(void *ctx)
         report_end(node, (enum tenure_node_end)code);
     }
     enter(node, PHASE_ENDED, code);
-    return NULL;
+    return nullptr;
 }
 
 static void open_ways_in(struct tenure_node *node)
@@ -322,7 +323,7 @@ static void close_ways_in(struct tenure_node *node)
 {
     inproc_end(node->direct, STATUS_NODE_ENDED);
     inproc_detach(node->direct);
-    uv_close((uv_handle_t *)&node->bell, NULL);
+    uv_close((uv_handle_t *)&node->bell, nullptr);
 }
 
 static void enter(struct tenure_node *node, enum phase phase, enum node_exit code)
@@ -337,7 +338,7 @@ static void enter(struct tenure_node *node, enum phase phase, enum node_exit cod
 /* Calls on_end after the log's last lines, since the host may exit in it. */
 static void report_end(struct tenure_node *node, enum tenure_node_end end)
 {
-    if (!atomic_load(&node->stops) && node->options.on_end != NULL) {
+    if (!atomic_load(&node->stops) && node->options.on_end != nullptr) {
         host_log_flush_last(node->log);
         node->options.on_end(node->options.ctx, end);
     }
@@ -400,10 +401,10 @@ static void on_error(void *ctx, const struct log_line *line)
 static void on_stuck(void *ctx, enum node_exit code)
 {
     struct tenure_node *node = ctx;
-    bool started = node->direct != NULL;
+    bool started = node->direct != nullptr;
     if (started) {
         enter(node, PHASE_ENDING, code);
-        uv_walk(loop_uv(node_context(node->core)->loop), hang_up, NULL);
+        uv_walk(loop_uv(node_context(node->core)->loop), hang_up, nullptr);
         inproc_end(node->direct, STATUS_NODE_FAILED);
         report_end(node, TENURE_NODE_END_FAILED);
     }

@@ -29,7 +29,7 @@ static void select_tests(const char *part)
             selected = 1;
             break;
         }
-        if (strstr(tests[i].name, part) != NULL) {
+        if (strstr(tests[i].name, part) != nullptr) {
             tests[selected++] = tests[i];
         }
     }
@@ -69,7 +69,7 @@ int unit_main(int argc, char **argv)
         (void)fprintf(stderr, "no test has \"%s\" in its name; --list prints the names\n", part);
         return 2;
     }
-    return _cmocka_run_group_tests("tests", tests, count, NULL, NULL) == 0 ? 0 : 1;
+    return _cmocka_run_group_tests("tests", tests, count, nullptr, nullptr) == 0 ? 0 : 1;
 }
 
 const char *unit_build_path(const char *name)

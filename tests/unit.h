@@ -25,11 +25,11 @@
     static void name(void **state);                                                                \
     __attribute__((constructor)) static void add_##name(void)                                      \
     {                                                                                              \
-        unit_add(__LINE__, (struct CMUnitTest){#name, name, set_up, tear_down, NULL});             \
+        unit_add(__LINE__, (struct CMUnitTest){#name, name, set_up, tear_down, nullptr});          \
     }                                                                                              \
     static void name(__attribute__((unused)) void **state)
 
-#define UNIT(name) UNIT_WITH(name, NULL, NULL)
+#define UNIT(name) UNIT_WITH(name, nullptr, nullptr)
 
 /* Registers a test. Tests run in the order of `line`, since constructors have no defined order. */
 void unit_add(int line, struct CMUnitTest test);

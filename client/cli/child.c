@@ -39,7 +39,7 @@ static void report_exec_error(const char *program, int error)
     char what[512];
     (void)snprintf(what, sizeof what, "cannot run %s", program);
     complain(what, strerror(error));
-    if (error == ENOENT && strpbrk(program, " ;|&<>$=") != NULL) {
+    if (error == ENOENT && strpbrk(program, " ;|&<>$=") != nullptr) {
         /* Not a hint(), which needs a terminal: this mistake is most often made in a crontab. */
         fputs("No shell runs the command. For shell syntax, write `-- sh -c '...'`.\n", stderr);
     }
@@ -60,7 +60,7 @@ static int search_path(const char *name)
 {
     const char *directories = getenv("PATH");
     int error = ENOENT;
-    for (const char *at = directories != NULL ? directories : PATH_DEFAULT;; at++) {
+    for (const char *at = directories != nullptr ? directories : PATH_DEFAULT;; at++) {
         char path[PATH_MAX];
         int len = (int)strcspn(at, ":");
         (void)snprintf(path, sizeof path, "%.*s%s%s", len, at, len > 0 ? "/" : "", name);
@@ -74,7 +74,7 @@ static int search_path(const char *name)
 
 int child_check_program(const char *program)
 {
-    bool is_path = program[0] == '\0' || strchr(program, '/') != NULL;
+    bool is_path = program[0] == '\0' || strchr(program, '/') != nullptr;
     int error = is_path ? check_file(program) : search_path(program);
     if (error == 0) {
         return 0;
@@ -114,7 +114,7 @@ void block_passed_signals(void)
 {
     sigset_t signals;
     passed_signals(&signals);
-    (void)sigprocmask(SIG_BLOCK, &signals, NULL);
+    (void)sigprocmask(SIG_BLOCK, &signals, nullptr);
 }
 
 /* Discards the pending signals, except those that ask a program to end. A SIGUSR1 that arrived
@@ -130,7 +130,7 @@ static void discard_early_signals(void)
             (void)sigdelset(&signals, number);
         }
     }
-    while (sigtimedwait(&signals, NULL, &(struct timespec){0}) > 0) {
+    while (sigtimedwait(&signals, nullptr, &(struct timespec){0}) > 0) {
     }
 }
 
@@ -146,7 +146,7 @@ bool child_open(struct child *child, char *const *argv)
     (void)sigaddset(&signals, SIGCONT);
     (void)sigaddset(&signals, SIGTTIN);
     (void)sigaddset(&signals, SIGTTOU);
-    (void)sigprocmask(SIG_BLOCK, &signals, NULL);
+    (void)sigprocmask(SIG_BLOCK, &signals, nullptr);
     child->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
     return child->signal_fd >= 0 && prctl(PR_SET_CHILD_SUBREAPER, 1) == 0;
 }
@@ -167,7 +167,7 @@ __attribute__((noreturn)) static void exec_command(char *const *argv, int gate_f
     sigset_t none;
     (void)sigemptyset(&none);
     (void)setpgid(0, 0);
-    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+    (void)sigprocmask(SIG_SETMASK, &none, nullptr);
     if (recv(gate_fd, &go, sizeof go, 0) != sizeof go) {
         _exit(CODE_UNRUNNABLE);
     }
@@ -187,7 +187,7 @@ bool child_fork(struct child *child, void (*prepare)(void))
     if (pid == 0) {
         (void)close(ends[0]);
         (void)signal(SIGPIPE, SIG_DFL);
-        if (prepare != NULL) {
+        if (prepare != nullptr) {
             prepare();
         }
         exec_command(child->argv, ends[1]);
@@ -311,8 +311,8 @@ static bool stop_ourselves(void)
     (void)sigemptyset(&stop);
     (void)sigaddset(&stop, SIGTSTP);
     (void)kill(0, SIGTSTP);
-    (void)sigprocmask(SIG_UNBLOCK, &stop, NULL);
-    (void)sigprocmask(SIG_BLOCK, &stop, NULL);
+    (void)sigprocmask(SIG_UNBLOCK, &stop, nullptr);
+    (void)sigprocmask(SIG_BLOCK, &stop, nullptr);
     return sigpending(&pending) == 0 && sigismember(&pending, SIGCONT) == 1;
 }
 

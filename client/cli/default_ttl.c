@@ -53,7 +53,7 @@ struct renewal *renew_by_own_ttls(const struct cli *cli, lease_verb verb,
                           : 0;
     if (answered == 0) {
         renewal_destroy(renewal);
-        return NULL;
+        return nullptr;
     }
     if (answered < renewal->entry_count) {
         complain(tenure_error_name(out_failure->error), out_failure->message);
@@ -68,7 +68,7 @@ const struct tenure_reply *renewal_reply(const struct renewal *renewal)
 
 void renewal_destroy(struct renewal *renewal)
 {
-    if (renewal == NULL) {
+    if (renewal == nullptr) {
         return;
     }
     for (size_t i = 0; i < renewal->reply_count; i++) {
@@ -111,7 +111,7 @@ enum tenure_error renew_all_by_own_ttls(const struct cli *cli, const struct tenu
     if (error == TENURE_ERROR_NONE && shorter > 0 &&
         renew_entries(renewal, tenure_renew, (struct tenure_call){0}, out_failure) < shorter) {
         tenure_reply_free(*out_reply);
-        *out_reply = NULL;
+        *out_reply = nullptr;
         error = out_failure->error = TENURE_ERROR_UNKNOWN;
         (void)snprintf(out_failure->message, sizeof out_failure->message,
                        "all leases were renewed, but some may have kept the longest TTL, %llu ms, "
@@ -124,7 +124,7 @@ enum tenure_error renew_all_by_own_ttls(const struct cli *cli, const struct tenu
 
 static struct renewal *renewal_create(const struct cli *cli)
 {
-    struct renewal *renewal = resize(NULL, 1, sizeof *renewal);
+    struct renewal *renewal = resize(nullptr, 1, sizeof *renewal);
     *renewal = (struct renewal){
         .cli = cli,
         .end_ns = tenure_now_ns() + deadline_of_command_ms(&cli->options) * NS_PER_MS,
@@ -138,18 +138,18 @@ static const struct tenure_reply *renewal_call(struct renewal *renewal, lease_ve
                                                struct tenure_call call,
                                                struct tenure_failure *out_failure)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     if (renewal->reply_count > 0 && tenure_now_ns() >= renewal->end_ns) {
         *out_failure = (struct tenure_failure){.error = TENURE_ERROR_UNAVAILABLE,
                                                .status = "DEADLINE",
                                                .message = "the deadline passed"};
-        return NULL;
+        return nullptr;
     }
     call.deadline_ms = deadline_left_ms(renewal->end_ns);
     renewal->ask.call = call;
     if (call_interruptibly(renewal->cli, verb, renewal->ask, &reply, out_failure) !=
         TENURE_ERROR_NONE) {
-        return NULL;
+        return nullptr;
     }
     renewal->replies =
         resize(renewal->replies, renewal->reply_count + 1, sizeof(struct tenure_reply *));
@@ -160,18 +160,18 @@ static const struct tenure_reply *renewal_call(struct renewal *renewal, lease_ve
 static bool read_named_leases(struct renewal *renewal, const struct tenure_call *call,
                               struct tenure_failure *out_failure)
 {
-    struct tenure_item *keys = resize(NULL, call->item_count, sizeof *keys);
+    struct tenure_item *keys = resize(nullptr, call->item_count, sizeof *keys);
     for (size_t i = 0; i < call->item_count; i++) {
         keys[i] = (struct tenure_item){.key = call->items[i].key};
     }
     const struct tenure_call read = {.items = keys, .item_count = call->item_count};
     const struct tenure_reply *reply = renewal_call(renewal, tenure_owner, read, out_failure);
     free(keys);
-    if (reply == NULL) {
+    if (reply == nullptr) {
         return false;
     }
     renewal->entry_count = call->item_count;
-    renewal->entries = resize(NULL, call->item_count, sizeof *renewal->entries);
+    renewal->entries = resize(nullptr, call->item_count, sizeof *renewal->entries);
     for (size_t i = 0; i < call->item_count; i++) {
         renewal->entries[i] = (struct ttl_entry){
             .item = call->items[i], .ttl_ms = ttl_of(renewal, &reply->leases[i]), .idx = i};
@@ -187,7 +187,7 @@ static bool list_own_leases(struct renewal *renewal, struct tenure_failure *out_
                                .state = TENURE_STATE_OWN};
     for (bool more = true; more;) {
         const struct tenure_reply *page = renewal_call(renewal, tenure_list, list, out_failure);
-        if (page == NULL) {
+        if (page == nullptr) {
             return false;
         }
         renewal->entries = resize(renewal->entries, renewal->entry_count + page->lease_count,
@@ -211,8 +211,8 @@ static size_t renew_entries(struct renewal *renewal, lease_verb verb, struct ten
 {
     const struct ttl_entry *entries = renewal->entries;
     size_t count = renewal->entry_count;
-    struct tenure_item *items = resize(NULL, BATCH_MAX, sizeof *items);
-    renewal->outcomes = resize(NULL, count, sizeof *renewal->outcomes);
+    struct tenure_item *items = resize(nullptr, BATCH_MAX, sizeof *items);
+    renewal->outcomes = resize(nullptr, count, sizeof *renewal->outcomes);
     qsort(renewal->entries, count, sizeof *entries, compare_entries);
     call.items = items;
     size_t done = 0;
@@ -224,7 +224,7 @@ static size_t renew_entries(struct renewal *renewal, lease_verb verb, struct ten
             items[call.item_count++] = entries[i].item;
         }
         const struct tenure_reply *reply = renewal_call(renewal, verb, call, out_failure);
-        if (reply == NULL) {
+        if (reply == nullptr) {
             break;
         }
         for (size_t i = 0; i < call.item_count; i++) {
@@ -246,7 +246,7 @@ static size_t renew_entries(struct renewal *renewal, lease_verb verb, struct ten
 
 static uint64_t ttl_of(const struct renewal *renewal, const struct tenure_lease *lease)
 {
-    bool own = lease->owner != NULL &&
+    bool own = lease->owner != nullptr &&
                strcmp(lease->owner, tenure_client_owner(renewal->cli->client)) == 0;
     return own && lease->ttl_ms > TTL_MS_DEFAULT ? lease->ttl_ms : TTL_MS_DEFAULT;
 }
@@ -265,8 +265,8 @@ static int compare_entries(const void *left, const void *right)
 static void *resize(void *array, size_t count, size_t size)
 {
     void *resized = reallocarray(array, count > 0 ? count : 1, size);
-    if (resized == NULL) {
-        complain("out of memory", NULL);
+    if (resized == nullptr) {
+        complain("out of memory", nullptr);
         exit(EXIT_CODE_INTERNAL);
     }
     return resized;

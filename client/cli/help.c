@@ -17,19 +17,19 @@ static void consider_command(struct suggestion *suggestion, const char *word, co
 
 void help_print(FILE *out, const struct cli_command *command)
 {
-    if (command == NULL) {
+    if (command == nullptr) {
         print_overview(out);
         return;
     }
-    const char *arguments = command->arguments != NULL ? command->arguments : "";
+    const char *arguments = command->arguments != nullptr ? command->arguments : "";
     fprintf(out, "Usage: tenure %s%s [OPTIONS]%s%s\n\n%s.\n", command->name,
-            command->run == NULL ? " COMMAND" : "", arguments[0] == '\0' ? "" : " ", arguments,
+            command->run == nullptr ? " COMMAND" : "", arguments[0] == '\0' ? "" : " ", arguments,
             command->summary);
-    if (command->description != NULL) {
+    if (command->description != nullptr) {
         fputc('\n', out);
         screen_wrap(out, command->description, 0);
     }
-    if (command->run == NULL) {
+    if (command->run == nullptr) {
         fputs("\nCommands:\n", out);
         print_commands(out, command);
         fputs("\nExample:\n", out);
@@ -41,17 +41,18 @@ void help_print(FILE *out, const struct cli_command *command)
     fputs("\nExample:\n", out);
     print_lines(out, command->example);
     fputs("\nExit codes:\n", out);
-    print_lines(out, command->exit_codes != NULL ? command->exit_codes : command_exit_codes_usual);
+    print_lines(out,
+                command->exit_codes != nullptr ? command->exit_codes : command_exit_codes_usual);
 }
 
 void help_refuse(const struct cli_command *group, const char *typed)
 {
     char what[64];
-    (void)snprintf(what, sizeof what, "%s %s%scommand", typed == NULL ? "missing" : "unknown",
-                   group == NULL ? "" : group->name, group == NULL ? "" : " ");
+    (void)snprintf(what, sizeof what, "%s %s%scommand", typed == nullptr ? "missing" : "unknown",
+                   group == nullptr ? "" : group->name, group == nullptr ? "" : " ");
     complain(what, typed);
-    const char *closest = typed == NULL ? NULL : closest_command(group, typed);
-    if (closest != NULL) {
+    const char *closest = typed == nullptr ? nullptr : closest_command(group, typed);
+    if (closest != nullptr) {
         fprintf(stderr, "Did you mean `tenure %s`?\n", closest);
         if (strcmp(typed, "join") == 0) {
             fputs("A new node joins with that token: `tenured --join TOKEN`.\n", stderr);
@@ -59,8 +60,8 @@ void help_refuse(const struct cli_command *group, const char *typed)
     } else {
         help_print(stderr, group);
     }
-    if (typed != NULL && (strcmp(typed, "lease") == 0 || strcmp(typed, "session") == 0 ||
-                          strcmp(typed, "put") == 0 || strcmp(typed, "kv") == 0)) {
+    if (typed != nullptr && (strcmp(typed, "lease") == 0 || strcmp(typed, "session") == 0 ||
+                             strcmp(typed, "put") == 0 || strcmp(typed, "kv") == 0)) {
         hint("A lease is granted with its key: `tenure claim KEY --ttl 30s --owner NAME`.");
     }
 }
@@ -71,7 +72,7 @@ static void print_overview(FILE *out)
           "Acquire, renew and inspect ownership leases, and manage a Tenure cluster.\n"
           "Talks to a node through its socket or a tenure:// URL (--socket, TENURE_SOCKET).\n",
           out);
-    print_commands(out, NULL);
+    print_commands(out, nullptr);
     fputs("\nRun `tenure help COMMAND` for options, an example and exit codes, and\n"
           "`tenure --version` for the version. To try it out: `tenure cluster dev 3`.\n",
           out);
@@ -79,12 +80,12 @@ static void print_overview(FILE *out)
 
 static void print_commands(FILE *out, const struct cli_command *group)
 {
-    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != nullptr; row++) {
         const char *word = command_word_in(row, group);
-        if (word != NULL && row->section != NULL) {
+        if (word != nullptr && row->section != nullptr) {
             fprintf(out, "\n%s:\n", row->section);
         }
-        if (word != NULL) {
+        if (word != nullptr) {
             fprintf(out, "  %-17s %s\n", word, row->summary);
         }
     }
@@ -93,7 +94,7 @@ static void print_commands(FILE *out, const struct cli_command *group)
 static void print_options(FILE *out, const struct cli_command *command)
 {
     fputs("\nOptions:\n", out);
-    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
+    for (const struct cli_option *option = option_table; option->name != nullptr; option++) {
         if (!command_shows_option(command, option)) {
             continue;
         }
@@ -101,7 +102,7 @@ static void print_options(FILE *out, const struct cli_command *command)
         (void)snprintf(label, sizeof label, "%s%s%s %s", option->letter ? option->letter : "",
                        option->letter ? ", " : "", option->name,
                        option->value ? option->value : "");
-        if (option->value != NULL && strlen(label) >= OPTION_COLUMN - 2) {
+        if (option->value != nullptr && strlen(label) >= OPTION_COLUMN - 2) {
             fprintf(out, "  %s\n%*s", label, OPTION_COLUMN, "");
         } else {
             fprintf(out, "  %-*s", OPTION_COLUMN - 2, label);
@@ -132,22 +133,22 @@ static const char *closest_command(const struct cli_command *group, const char *
         {"nodes", "members"},   {"peers", "members"},        {"replicas", "members"},
         {"del", "release"},     {"delete", "release"},       {"semaphore", "hold"},
     };
-    if (group != NULL && strcmp(group->name, "snapshot") == 0 && strcmp(typed, "status") == 0) {
+    if (group != nullptr && strcmp(group->name, "snapshot") == 0 && strcmp(typed, "status") == 0) {
         return "snapshot inspect";
     }
-    if (group != NULL && strcmp(group->name, "cluster") == 0 && strcmp(typed, "leader") == 0) {
+    if (group != nullptr && strcmp(group->name, "cluster") == 0 && strcmp(typed, "leader") == 0) {
         return "status"; /* `tenure leader` is about the application's elections */
     }
     struct suggestion suggestion = {.typed = typed};
-    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != nullptr; row++) {
         const char *word = command_word_in(row, group);
-        if (word != NULL) {
+        if (word != nullptr) {
             consider_command(&suggestion, word, row->name);
         }
     }
-    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != nullptr; row++) {
         const char *blank = strchr(row->name, ' ');
-        consider_command(&suggestion, blank != NULL ? blank + 1 : row->name, row->name);
+        consider_command(&suggestion, blank != nullptr ? blank + 1 : row->name, row->name);
     }
     for (size_t i = 0; i < sizeof synonyms / sizeof synonyms[0]; i++) {
         consider_command(&suggestion, synonyms[i][0], synonyms[i][1]);

@@ -13,13 +13,13 @@ static void print_completed_option(const struct cli_option *option);
 void help_print_man(void)
 {
     puts(".SH COMMANDS");
-    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
-        if (row->run != NULL) {
+    for (const struct cli_command *row = command_table; row->name != nullptr; row++) {
+        if (row->run != nullptr) {
             print_man_command(row);
         }
     }
     puts(".SH COMMON OPTIONS");
-    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
+    for (const struct cli_option *option = option_table; option->name != nullptr; option++) {
         if (option->groups == 0) {
             print_man_option(option);
         }
@@ -29,10 +29,10 @@ void help_print_man(void)
 void help_print_completion(void)
 {
     fputs("        '' | help) echo", stdout);
-    print_words(NULL);
+    print_words(nullptr);
     puts(" help --version ;;");
-    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
-        if (row->run == NULL) {
+    for (const struct cli_command *row = command_table; row->name != nullptr; row++) {
+        if (row->run == nullptr) {
             printf("        '%s' | 'help %s') echo", row->name, row->name);
         } else {
             printf("        '%s') echo", row->name);
@@ -46,19 +46,19 @@ static void print_man_command(const struct cli_command *command)
 {
     fputs(".TP\n.B ", stdout);
     print_roff(command->name);
-    if (command->arguments != NULL) {
+    if (command->arguments != nullptr) {
         fputs(" \\fI", stdout);
         print_roff(command->arguments);
     }
     putchar('\n');
     print_roff(command->summary);
     puts(".");
-    if (command->description != NULL) {
+    if (command->description != nullptr) {
         print_roff(command->description);
         putchar('\n');
     }
     puts(".RS");
-    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
+    for (const struct cli_option *option = option_table; option->name != nullptr; option++) {
         if (option->groups != 0 && command_shows_option(command, option)) {
             print_man_option(option);
         }
@@ -71,12 +71,12 @@ static void print_man_command(const struct cli_command *command)
 static void print_man_option(const struct cli_option *option)
 {
     fputs(".TP\n.B ", stdout);
-    if (option->letter != NULL) {
+    if (option->letter != nullptr) {
         print_roff(option->letter);
         fputs(", ", stdout);
     }
     print_roff(option->name);
-    if (option->value != NULL) {
+    if (option->value != nullptr) {
         fputs(" \\fI", stdout);
         print_roff(option->value);
     }
@@ -105,18 +105,18 @@ static void print_roff(const char *text)
  * stands for `tenure` itself. */
 static void print_words(const struct cli_command *command)
 {
-    if (command != NULL && command->arguments != NULL && strstr(command->arguments, "FILE")) {
+    if (command != nullptr && command->arguments != nullptr && strstr(command->arguments, "FILE")) {
         fputs(" FILE", stdout);
     }
     size_t count = 0;
-    for (const struct cli_command *row = command_table; row->name != NULL; row++) {
+    for (const struct cli_command *row = command_table; row->name != nullptr; row++) {
         const char *word = command_word_in(row, command);
-        if (word != NULL) {
+        if (word != nullptr) {
             printf("%s %s", ++count % 6 == 0 ? " \\\n           " : "", word);
         }
     }
-    for (const struct cli_option *option = option_table; option->name != NULL; option++) {
-        if (command != NULL && (option->groups & command->groups) != 0) {
+    for (const struct cli_option *option = option_table; option->name != nullptr; option++) {
+        if (command != nullptr && (option->groups & command->groups) != 0) {
             fputs(++count % 6 == 0 ? " \\\n           " : "", stdout);
             print_completed_option(option);
         }
@@ -126,9 +126,9 @@ static void print_words(const struct cli_command *command)
 static void print_completed_option(const struct cli_option *option)
 {
     const char *value = option->value;
-    printf(" %s%s", option->name, value != NULL ? "=" : "");
-    if (value != NULL &&
-        (strcmp(value, "FILE") == 0 || strcmp(value, "DIR") == 0 || strchr(value, '|') != NULL)) {
+    printf(" %s%s", option->name, value != nullptr ? "=" : "");
+    if (value != nullptr && (strcmp(value, "FILE") == 0 || strcmp(value, "DIR") == 0 ||
+                             strchr(value, '|') != nullptr)) {
         for (const char *at = value; *at != '\0'; at++) {
             putchar(*at == '|' ? ',' : *at);
         }

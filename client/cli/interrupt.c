@@ -22,7 +22,7 @@ void ending_signals(sigset_t *out_signals)
     (void)sigemptyset(out_signals);
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
         struct sigaction action;
-        if (sigaction(numbers[i], NULL, &action) == 0 && action.sa_handler != SIG_IGN) {
+        if (sigaction(numbers[i], nullptr, &action) == 0 && action.sa_handler != SIG_IGN) {
             (void)sigaddset(out_signals, numbers[i]);
         }
     }
@@ -36,19 +36,19 @@ int interrupt_defer(void (*cleanup)(void *ctx), void *ctx)
     deferred.cleanup = cleanup;
     deferred.ctx = ctx;
     if (deferred.fd >= 0) {
-        (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
+        (void)pthread_sigmask(SIG_BLOCK, &signals, nullptr);
     }
     return deferred.fd;
 }
 
 void interrupt_resume(void)
 {
-    if (deferred.cleanup != NULL) {
+    if (deferred.cleanup != nullptr) {
         deferred.cleanup(deferred.ctx);
     }
     sigset_t signals;
     ending_signals(&signals);
-    (void)pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+    (void)pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
     (void)close(deferred.fd);
     deferred.fd = -1;
 }
@@ -75,7 +75,7 @@ static enum tenure_error call(struct tenure_client *client, lease_verb verb,
                               const struct tenure_permit_call *ask, struct tenure_reply **out_reply,
                               struct tenure_failure *out_failure)
 {
-    return verb == NULL           ? tenure_acquire(client, ask, out_reply, out_failure)
+    return verb == nullptr        ? tenure_acquire(client, ask, out_reply, out_failure)
            : verb == tenure_take  ? tenure_take_permits(client, ask, out_reply, out_failure)
            : verb == tenure_claim ? tenure_claim_permits(client, ask, out_reply, out_failure)
            : verb == tenure_renew ? tenure_renew_permits(client, ask, out_reply, out_failure)
@@ -88,7 +88,7 @@ enum tenure_error call_interruptibly(const struct cli *cli, lease_verb verb,
 {
     bool defers = deferred.fd < 0 && is_url(cli->options.socket);
     if (defers) {
-        (void)interrupt_defer(NULL, NULL);
+        (void)interrupt_defer(nullptr, nullptr);
     }
     if (deferred.fd >= 0) {
         ask.call.cancel_fd = deferred.fd;

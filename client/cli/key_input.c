@@ -20,15 +20,15 @@ enum exit_code keys_read_stdin(struct cli *cli)
     free((void *)options->args);
     options->args = (const char **)calloc(KEY_COUNT_MAX, sizeof *options->args);
     options->input = calloc(1, INPUT_LEN_MAX + 2);
-    if (options->args == NULL || options->input == NULL) {
-        complain("out of memory", NULL);
+    if (options->args == nullptr || options->input == nullptr) {
+        complain("out of memory", nullptr);
         return EXIT_CODE_INTERNAL;
     }
     size_t len = fread(options->input, 1, INPUT_LEN_MAX + 1, stdin);
     if (ferror(stdin)) {
         return usage_error(cli, "cannot read keys from standard input", strerror(errno));
     }
-    const char *why = NULL;
+    const char *why = nullptr;
     if (len > INPUT_LEN_MAX) {
         why = "standard input is longer than 8 MiB; split it, for example with xargs";
     } else if (strlen(options->input) != len) {
@@ -36,7 +36,7 @@ enum exit_code keys_read_stdin(struct cli *cli)
     } else {
         why = split_keys(options, options->input);
     }
-    return why == NULL ? EXIT_CODE_DONE : usage_error(cli, why, NULL);
+    return why == nullptr ? EXIT_CODE_DONE : usage_error(cli, why, nullptr);
 }
 
 /* Splits `text` into one key for each line. Spaces are part of a key, and empty lines are skipped.
@@ -46,7 +46,7 @@ static const char *split_keys(struct options *options, char *text)
     if (strncmp(text, BYTE_ORDER_MARK, strlen(BYTE_ORDER_MARK)) == 0) {
         text += strlen(BYTE_ORDER_MARK);
     }
-    while (text != NULL) {
+    while (text != nullptr) {
         char *line = strsep(&text, "\n");
         size_t len = strlen(line);
         if (len > 0 && line[len - 1] == '\r') {
@@ -60,5 +60,5 @@ static const char *split_keys(struct options *options, char *text)
         }
         options->args[options->arg_count++] = line;
     }
-    return options->arg_count == 0 ? "standard input has no keys" : NULL;
+    return options->arg_count == 0 ? "standard input has no keys" : nullptr;
 }

@@ -51,19 +51,19 @@ bool names_standard_output(const char *path)
 struct output_file *output_file_open(const char *path)
 {
     struct output_file *file = calloc(1, sizeof *file);
-    if (file == NULL) {
-        return NULL;
+    if (file == nullptr) {
+        return nullptr;
     }
     file->fd = -1;
     bool opened = open_destination(file, path);
     if (opened && file->fd >= 0) {
         file->staged = open_memstream(&file->bytes, &file->len);
     }
-    if (!opened || file->staged == NULL) {
+    if (!opened || file->staged == nullptr) {
         int error = errno;
         output_file_close(file);
         errno = error;
-        return NULL;
+        return nullptr;
     }
     return file;
 }
@@ -81,7 +81,7 @@ bool output_file_commit(struct output_file *file)
 
 void output_file_close(struct output_file *file)
 {
-    if (file->staged != NULL) {
+    if (file->staged != nullptr) {
         (void)fclose(file->staged);
     }
     if (file->fd >= 0) {
@@ -106,7 +106,7 @@ static bool open_destination(struct output_file *file, const char *path)
     struct stat about;
     bool exists = stat(path, &about) == 0;
     bool is_descriptor = false;
-    if ((!exists && errno != ENOENT) || !path_format(file->target, NULL, path) ||
+    if ((!exists && errno != ENOENT) || !path_format(file->target, nullptr, path) ||
         !follow_links(file->target, &is_descriptor)) {
         return false;
     }
@@ -143,7 +143,7 @@ static bool follow_links(char *path, bool *out_is_descriptor)
             *out_is_descriptor = true;
             return true;
         }
-        if (!path_format(path, link[0] == '/' ? NULL : directory, link)) {
+        if (!path_format(path, link[0] == '/' ? nullptr : directory, link)) {
             return false;
         }
     }
@@ -161,10 +161,10 @@ static bool open_temporary(struct output_file *file)
         return false;
     }
     file->staged = fdopen(fd, "w");
-    if (file->staged == NULL) {
+    if (file->staged == nullptr) {
         (void)close(fd);
     }
-    return file->staged != NULL;
+    return file->staged != nullptr;
 }
 
 /* Replaces the target durably: syncs the temporary file, renames it, then syncs the directory. */
@@ -206,8 +206,8 @@ static bool write_in_place(const struct output_file *file)
  * bytes. Returns false if the path is too long. */
 static bool path_format(char *out, const char *directory, const char *name)
 {
-    int len = snprintf(out, PATH_MAX, "%s%s%s", directory == NULL ? "" : directory,
-                       directory == NULL ? "" : "/", name);
+    int len = snprintf(out, PATH_MAX, "%s%s%s", directory == nullptr ? "" : directory,
+                       directory == nullptr ? "" : "/", name);
     if (len < 0 || len >= PATH_MAX) {
         errno = ENAMETOOLONG;
         return false;

@@ -40,7 +40,7 @@ bool permit_list_parse(const struct cli *cli, struct permit_list *out_list)
         char *key = out_list->keys[out_list->count];
         struct tenure_permit *permit = &out_list->permits[out_list->count++];
         *permit = (struct tenure_permit){.key = key};
-        if (equals == NULL || equals == text || !parse_amounts(equals + 1, permit)) {
+        if (equals == nullptr || equals == text || !parse_amounts(equals + 1, permit)) {
             return refuse_value(cli, "--permit", text, RULE_PERMIT);
         }
         (void)snprintf(key, sizeof out_list->keys[0], "%.*s", (int)(equals - text), text);
@@ -91,20 +91,20 @@ static bool check_sharing(const struct cli *cli)
 {
     const struct options *options = &cli->options;
     bool shares = options_share_key(options);
-    const char *conflict = NULL;
+    const char *conflict = nullptr;
     if (options->shared && options->has_permit_limit) {
         conflict = "--shared admits any number of readers, so it excludes --limit";
     } else if (options->has_weight && !options->has_permit_limit) {
         conflict = "--weight needs --limit; a --permit has its own, as in KEY=2/10";
     } else if (options->permit_limit != 0 && options->weight > options->permit_limit) {
         conflict = "--weight must not be above --limit";
-    } else if (shares && options->identity != NULL) {
+    } else if (shares && options->identity != nullptr) {
         conflict = "--identity needs the key's own lease, so it excludes --limit and --shared";
     } else if (shares && options->permit_count == TENURE_PERMITS_MAX) {
         conflict = "a lease has at most 8 permits, and --limit or --shared is one of them";
     }
-    if (conflict != NULL) {
-        (void)usage_error(cli, conflict, NULL);
+    if (conflict != nullptr) {
+        (void)usage_error(cli, conflict, nullptr);
         return false;
     }
     return (!options->has_permit_limit || check_amount(cli, "--limit", options->permit_limit)) &&
@@ -126,8 +126,9 @@ static bool parse_amounts(const char *text, struct tenure_permit *permit)
         return true;
     }
     const char *slash = strchr(text, '/');
-    const char *limit = slash != NULL ? slash + 1 : text;
-    if (slash != NULL && !parse_amount(slice_from(text, (size_t)(slash - text)), &permit->weight)) {
+    const char *limit = slash != nullptr ? slash + 1 : text;
+    if (slash != nullptr &&
+        !parse_amount(slice_from(text, (size_t)(slash - text)), &permit->weight)) {
         return false;
     }
     return strcmp(limit, "none") == 0 || parse_amount(slice_text(limit), &permit->limit);

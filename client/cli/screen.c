@@ -53,8 +53,8 @@ void screen_print(enum colour colour, const char *text)
 {
     const char *no_color = getenv("NO_COLOR");
     const char *term = getenv("TERM");
-    if (colour == COLOUR_NONE || (no_color != NULL && no_color[0] != '\0') ||
-        (term != NULL && strcmp(term, "dumb") == 0) || !isatty(STDOUT_FILENO)) {
+    if (colour == COLOUR_NONE || (no_color != nullptr && no_color[0] != '\0') ||
+        (term != nullptr && strcmp(term, "dumb") == 0) || !isatty(STDOUT_FILENO)) {
         fputs(text, stdout);
     } else {
         printf("\033[%dm%s\033[0m", (int)colour, text);
@@ -93,13 +93,13 @@ bool screen_confirm(const char *question)
     fputs(" [y/N] ", out);
     (void)fflush(out);
     char answer[64];
-    if (fgets(answer, sizeof answer, stdin) == NULL) {
+    if (fgets(answer, sizeof answer, stdin) == nullptr) {
         fputc('\n', out);
     } else if (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0) {
         wait_notice_restart();
         return true;
     }
-    complain("not confirmed; nothing was changed", NULL);
+    complain("not confirmed; nothing was changed", nullptr);
     return false;
 }
 
@@ -123,7 +123,7 @@ struct table *table_create(const char *const *headings)
 {
     struct table *table = allocated(calloc(1, sizeof *table));
     table->headings = headings;
-    while (headings[table->column_count] != NULL) {
+    while (headings[table->column_count] != nullptr) {
         table->column_count++;
     }
     CHECK(table->column_count > 0 && table->column_count <= COLUMNS_MAX);
@@ -190,7 +190,7 @@ void table_flush(struct table *table)
 
 void table_destroy(struct table *table)
 {
-    if (table == NULL) {
+    if (table == nullptr) {
         return;
     }
     table_flush(table);
@@ -203,7 +203,7 @@ void table_destroy(struct table *table)
 
 static void add_cell(struct table *table, enum colour colour, const void *bytes, size_t len)
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t text_len = 0;
     FILE *memory = allocated(open_memstream(&text, &text_len));
     print_name_bytes(memory, bytes, len);
@@ -289,8 +289,8 @@ static void print_row(const struct table *table, const struct cell *cells)
 
 static void *allocated(void *memory)
 {
-    if (memory == NULL) {
-        complain("out of memory", NULL);
+    if (memory == nullptr) {
+        complain("out of memory", nullptr);
         exit(EXIT_CODE_INTERNAL);
     }
     return memory;

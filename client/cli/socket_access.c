@@ -18,10 +18,10 @@ static void name_group(gid_t gid, char out_name[GROUP_LEN])
 {
     (void)snprintf(out_name, GROUP_LEN, "%u", (unsigned)gid);
     FILE *file = fopen("/etc/group", "re");
-    if (file == NULL) {
+    if (file == nullptr) {
         return;
     }
-    for (const struct group *group = NULL; (group = fgetgrent(file)) != NULL;) {
+    for (const struct group *group = nullptr; (group = fgetgrent(file)) != nullptr;) {
         if (group->gr_gid == gid) {
             (void)snprintf(out_name, GROUP_LEN, "%s", group->gr_name);
             break;

@@ -13,13 +13,13 @@
 
 bool is_url(const char *socket)
 {
-    return socket != NULL && strncasecmp(socket, "tenure://", strlen("tenure://")) == 0;
+    return socket != nullptr && strncasecmp(socket, "tenure://", strlen("tenure://")) == 0;
 }
 
 static void print_encoded(FILE *out, const char *path)
 {
     for (const char *at = path; *at != '\0'; at++) {
-        if (strchr("%#&", *at) != NULL) {
+        if (strchr("%#&", *at) != nullptr) {
             fprintf(out, "%%%02X", (unsigned)*at);
         } else {
             fputc(*at, out);
@@ -29,19 +29,19 @@ static void print_encoded(FILE *out, const char *path)
 
 char *url_with_absolute_paths(const char *url)
 {
-    char *copy = NULL;
+    char *copy = nullptr;
     size_t copy_len = 0;
     FILE *out = open_memstream(&copy, &copy_len);
-    if (out == NULL) {
-        return NULL;
+    if (out == nullptr) {
+        return nullptr;
     }
-    char *directory = getcwd(NULL, 0);
+    char *directory = getcwd(nullptr, 0);
     const char *at = url + strcspn(url, "?");
     (void)fwrite(url, 1, (size_t)(at - url), out);
-    for (const char *equals; (equals = strchr(at, '=')) != NULL;) {
+    for (const char *equals; (equals = strchr(at, '=')) != nullptr;) {
         const char *path = equals + 1;
         (void)fwrite(at, 1, (size_t)(path - at), out);
-        if (directory != NULL && path[0] != '/' && strncasecmp(path, "%2f", 3) != 0) {
+        if (directory != nullptr && path[0] != '/' && strncasecmp(path, "%2f", 3) != 0) {
             print_encoded(out, directory);
             fputc('/', out);
         }
@@ -51,33 +51,33 @@ char *url_with_absolute_paths(const char *url)
     free(directory);
     if (fclose(out) != 0) {
         free(copy);
-        return NULL;
+        return nullptr;
     }
     return copy;
 }
 
 const char *url_advice_for(const struct tenure_failure *failure)
 {
-    if (strstr(failure->message, PHRASE_ONLY_FOR_ROOT) != NULL) {
+    if (strstr(failure->message, PHRASE_ONLY_FOR_ROOT) != nullptr) {
         return "Administration is local: run this on a node's host, without the URL.\n";
     }
-    if (strstr(failure->message, PHRASE_OTHER_CLUSTER) != NULL) {
+    if (strstr(failure->message, PHRASE_OTHER_CLUSTER) != nullptr) {
         return "Also check that the URL names the port of --api, not the one of --listen.\n";
     }
-    return failure->error == TENURE_ERROR_DENIED ? "" : NULL;
+    return failure->error == TENURE_ERROR_DENIED ? "" : nullptr;
 }
 
 bool export_socket(const char *path)
 {
     if (is_url(path)) {
         char *url = url_with_absolute_paths(path);
-        bool done = url != NULL && setenv("TENURE_SOCKET", url, 1) == 0;
+        bool done = url != nullptr && setenv("TENURE_SOCKET", url, 1) == 0;
         free(url);
         return done;
     }
     char directory[PATH_MAX];
     struct sockaddr_un address;
-    bool joins = path[0] != '/' && getcwd(directory, sizeof directory) != NULL &&
+    bool joins = path[0] != '/' && getcwd(directory, sizeof directory) != nullptr &&
                  (size_t)snprintf(address.sun_path, sizeof address.sun_path, "%s/%s", directory,
                                   path) < sizeof address.sun_path;
     return setenv("TENURE_SOCKET", joins ? address.sun_path : path, 1) == 0;

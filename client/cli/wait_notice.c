@@ -35,7 +35,7 @@ void wait_notice_start(const struct cli *cli)
     if (!isatty(STDERR_FILENO) || cli->options.quiet) {
         return;
     }
-    const char *path = cli->options.socket != NULL ? cli->options.socket : TENURE_SOCKET_DEFAULT;
+    const char *path = cli->options.socket != nullptr ? cli->options.socket : TENURE_SOCKET_DEFAULT;
     if (strcmp(cli->command, "cluster dev") != 0 && !is_url(path) &&
         strlen(path) < sizeof notice.socket.sun_path) {
         notice.socket.sun_family = AF_UNIX;
@@ -58,10 +58,10 @@ void wait_notice_restart(void)
     pthread_t thread;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    if (pthread_create(&thread, NULL, print_later, NULL) == 0) {
+    if (pthread_create(&thread, nullptr, print_later, nullptr) == 0) {
         (void)pthread_detach(thread);
     }
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    (void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
 void wait_notice_cancel(void)
@@ -105,7 +105,7 @@ static void format_notice(const char *what, const char *value, char out_line[LIN
 {
     out_line[0] = '\0';
     FILE *line = fmemopen(out_line, LINE_LEN, "w");
-    if (line != NULL) {
+    if (line != nullptr) {
         fprintf(line, "tenure: waiting for %s", what);
         print_text(line, value);
         fputc('\n', line);
@@ -115,7 +115,7 @@ static void format_notice(const char *what, const char *value, char out_line[LIN
 
 static void *print_later(void *unused)
 {
-    (void)nanosleep(&(struct timespec){.tv_sec = 1}, NULL);
+    (void)nanosleep(&(struct timespec){.tv_sec = 1}, nullptr);
     /* After a quick answer to a question two threads are asleep, and only one may print. */
     if (atomic_exchange(&notice.is_pending, false)) {
         const char *line = is_node_absent() ? notice.line_without_node : notice.line;

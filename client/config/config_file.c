@@ -42,12 +42,12 @@ const char *config_file_prepare(struct slice file, struct buf *out_text,
     buf_init(out_text, 2 * CONFIG_TEXT_LEN_MAX + 2);
     if (file.len > CONFIG_TEXT_LEN_MAX) {
         *out_scan = (struct config_scan){.why = "too long for a configuration file"};
-        return NULL;
+        return nullptr;
     }
     config_file_decode(file, out_text);
     config_scan(buf_slice(out_text), out_scan);
-    if (out_scan->why != NULL) {
-        return NULL;
+    if (out_scan->why != nullptr) {
+        return nullptr;
     }
     if (out_scan->ends_in_comment) {
         buf_append_u8(out_text, '\n'); /* libconfig needs a newline after a comment */

@@ -37,7 +37,7 @@ static bool is_hex_digit(uint8_t byte);
 void config_scan(struct slice text, struct config_scan *out_scan)
 {
     struct scanner scanner = {.text = text, .line = 1};
-    while (scanner.at < text.len && scanner.why == NULL) {
+    while (scanner.at < text.len && scanner.why == nullptr) {
         uint8_t byte = text.base[scanner.at];
         bool newline = byte == '\n';
         if (is_control(byte)) {
@@ -58,12 +58,12 @@ void config_scan(struct slice text, struct config_scan *out_scan)
             scanner.at++;
             scanner.state = SCAN_STATE_CODE;
         }
-        if (scanner.why == NULL) {
+        if (scanner.why == nullptr) {
             scanner.line += newline ? 1 : 0;
             scanner.at++;
         }
     }
-    if (scanner.why == NULL &&
+    if (scanner.why == nullptr &&
         (scanner.state == SCAN_STATE_STRING || scanner.state == SCAN_STATE_BLOCK_COMMENT)) {
         scanner.why = "unterminated string or comment"; /* libconfig would leak memory */
     }

@@ -50,7 +50,7 @@ void config_secret_init(struct config_secret *secret, struct slice file)
 {
     buf_init(&secret->text, 2 * file.len + 1);
     /* Reserve the full size, since a growing buffer would leave copies of the secret behind. */
-    CHECK(buf_reserve(&secret->text, secret->text.len_max) != NULL);
+    CHECK(buf_reserve(&secret->text, secret->text.len_max) != nullptr);
     config_file_decode(file, &secret->text);
     secret->quoted = config_text_trim(buf_slice(&secret->text));
     secret->value = config_text_unquote(secret->quoted);

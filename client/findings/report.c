@@ -25,7 +25,7 @@ void findings_add(struct findings_report *report, const struct finding *finding)
         return;
     }
     report->problems += finding->problem ? 1 : 0;
-    if (report->cb != NULL) {
+    if (report->cb != nullptr) {
         report->cb(report->ctx, finding);
     }
 }
@@ -37,23 +37,23 @@ const struct tenure_field *findings_field(const struct tenure_reply *status, con
             return &status->fields[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 uint64_t findings_number(const struct tenure_reply *status, const char *name)
 {
     const struct tenure_field *field = findings_field(status, name);
-    return field != NULL ? field->number : 0;
+    return field != nullptr ? field->number : 0;
 }
 
 const char *findings_text(const struct tenure_reply *status, const char *name)
 {
     const struct tenure_field *field = findings_field(status, name);
-    return field != NULL && field->text != NULL ? field->text : "";
+    return field != nullptr && field->text != nullptr ? field->text : "";
 }
 
 bool findings_is_no(const struct tenure_reply *status, const char *name)
 {
     const struct tenure_field *field = findings_field(status, name);
-    return field != NULL && field->is_flag && field->number == 0;
+    return field != nullptr && field->is_flag && field->number == 0;
 }

@@ -48,7 +48,7 @@ struct explained_event {
 const char *tenure_event_cause(const struct tenure_event *event, const char **out_taker)
 {
     const struct explained_event *explained = (const struct explained_event *)event;
-    if (out_taker != NULL) {
+    if (out_taker != nullptr) {
         *out_taker = explained->taker;
     }
     return explained->cause;
@@ -62,9 +62,9 @@ static void notify(struct tenure_keeper *keeper, const struct lease_set_event *n
     buf_init(&id, news->entry->id.len);
     buf_append(&id, news->entry->id.base, news->entry->id.len);
     const struct lease_set_entry *entry = news->entry;
-    bool has_ended = news->state == HELD_LEASE_STATE_LOST && entry->deadline_cause == NULL &&
+    bool has_ended = news->state == HELD_LEASE_STATE_LOST && entry->deadline_cause == nullptr &&
                      entry->ended_token == news->token;
-    char *taker = has_ended && entry->taker != NULL ? strdup(entry->taker) : NULL;
+    char *taker = has_ended && entry->taker != nullptr ? strdup(entry->taker) : nullptr;
     const struct tenure_event event = {
         .kind = news->state == HELD_LEASE_STATE_SAFE       ? TENURE_EVENT_SAFE
                 : news->state == HELD_LEASE_STATE_JEOPARDY ? TENURE_EVENT_JEOPARDY
@@ -100,7 +100,7 @@ static void *run_notifier(void *ctx)
     while (!keeper->stopping) {
         struct lease_set_event news;
         if (lease_set_news(&keeper->lease_set, tenure_now_ns(), &news)) {
-            if (keeper->options.on_event != NULL) {
+            if (keeper->options.on_event != nullptr) {
                 notify(keeper, &news);
             } else if (news.is_final && news.entry->acquires == 0) {
                 /* Without a callback, the application will never drop the entry. */
@@ -120,7 +120,7 @@ static void *run_notifier(void *ctx)
     if (abandoned) {
         free_all(keeper);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void *run_renewer(void *ctx)
@@ -129,7 +129,7 @@ static void *run_renewer(void *ctx)
     keeper_lock_first(keeper);
     keeper_renew(keeper);
     end_thread(keeper);
-    return NULL;
+    return nullptr;
 }
 
 static void *run_watcher(void *ctx)
@@ -138,7 +138,7 @@ static void *run_watcher(void *ctx)
     keeper_lock_first(keeper);
     keeper_watch(keeper);
     end_thread(keeper);
-    return NULL;
+    return nullptr;
 }
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -176,7 +176,7 @@ static void stop_and_join(struct tenure_keeper *keeper, unsigned count)
 {
     stop(keeper);
     for (unsigned i = 0; i < count; i++) {
-        CHECK(pthread_join(keeper->thread[i], NULL) == 0);
+        CHECK(pthread_join(keeper->thread[i], nullptr) == 0);
     }
     pooled_conn_move(&keeper->renewals, keeper->client);
 }
@@ -277,16 +277,16 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     static void *(*const runs[KEEPER_THREADS])(void *ctx) = {run_renewer, run_watcher,
                                                              run_notifier};
     struct tenure_keeper *keeper = calloc(1, sizeof *keeper);
-    if (keeper == NULL) {
-        return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
+    if (keeper == nullptr) {
+        return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, nullptr);
     }
     keeper->client = client;
     client_init_view(&keeper->renewals, client);
-    keeper->options = options != NULL ? *options : (struct tenure_keeper_options){0};
+    keeper->options = options != nullptr ? *options : (struct tenure_keeper_options){0};
     keeper->process = process_stamp();
-    (void)pthread_mutex_init(&keeper->lock, NULL);
-    (void)pthread_mutex_init(&keeper->gate, NULL);
-    (void)pthread_mutex_init(&keeper->door, NULL);
+    (void)pthread_mutex_init(&keeper->lock, nullptr);
+    (void)pthread_mutex_init(&keeper->gate, nullptr);
+    (void)pthread_mutex_init(&keeper->door, nullptr);
     init_condition(&keeper->changed);
     lease_set_init(&keeper->lease_set);
     keeper->threads = KEEPER_THREADS;
@@ -303,7 +303,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
         stop_and_join(keeper, count);
         free_all(keeper);
         return failure_set(out_failure, STATUS_NO_MEMORY,
-                           slice_text("cannot create a thread or a file descriptor"), NULL);
+                           slice_text("cannot create a thread or a file descriptor"), nullptr);
     }
     *out_keeper = keeper;
     return TENURE_ERROR_NONE;
@@ -313,7 +313,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
  * may be held by a thread that does not exist. */
 void tenure_keeper_destroy(struct tenure_keeper *keeper)
 {
-    if (keeper == NULL || keeper->process != process_stamp()) {
+    if (keeper == nullptr || keeper->process != process_stamp()) {
         return;
     }
     if (in_listener(keeper)) {
@@ -328,12 +328,12 @@ void tenure_keeper_destroy(struct tenure_keeper *keeper)
 
 struct slice keeper_namespace(const struct tenure_keeper *keeper, const char *ns)
 {
-    return slice_text(ns != NULL ? ns : keeper->client->ns);
+    return slice_text(ns != nullptr ? ns : keeper->client->ns);
 }
 
 static struct slice key_of(const struct tenure_item *item)
 {
-    return slice_text(item->key != NULL ? item->key : "");
+    return slice_text(item->key != nullptr ? item->key : "");
 }
 
 /* --- acquiring -------------------------------------------------------------------------------- */
@@ -352,7 +352,7 @@ enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure
     if (keeper->process != process_stamp()) {
         return refuse_keeper_call(out_failure, "keeper", "", RULE_PROCESS);
     }
-    if (call->owner != NULL && strcmp(call->owner, tenure_client_owner(keeper->client)) != 0) {
+    if (call->owner != nullptr && strcmp(call->owner, tenure_client_owner(keeper->client)) != 0) {
         return refuse_keeper_call(out_failure, "owner", call->owner, RULE_OURS);
     }
     return call->destroy ? refuse_keeper_call(out_failure, "destroy", "true", RULE_DESTROY)
@@ -425,7 +425,7 @@ static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
 
 static struct slice optional_bytes(const void *bytes, size_t len)
 {
-    return bytes != NULL ? slice_from(bytes, len) : (struct slice){0};
+    return bytes != nullptr ? slice_from(bytes, len) : (struct slice){0};
 }
 
 /* Records the result of a take or claim in the keeper's set of leases. `reply` is NULL after an
@@ -434,7 +434,8 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_permit_call
                    const struct keeper_part *parts, const struct tenure_reply *reply, bool unknown)
 {
     const struct tenure_call *call = &ask->call;
-    struct buf permits = kept_permits_encode(ask->permits, reply != NULL ? ask->permit_count : 0);
+    struct buf permits =
+        kept_permits_encode(ask->permits, reply != nullptr ? ask->permit_count : 0);
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock(keeper);
     uint64_t now_ns = tenure_now_ns();
@@ -442,10 +443,10 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_permit_call
         const struct tenure_item *item = &call->items[i];
         struct outcome outcome;
         struct held_lease_answer answer;
-        if (parts[i].entry == NULL) {
+        if (parts[i].entry == nullptr) {
             continue;
         }
-        if (reply == NULL) {
+        if (reply == nullptr) {
             lease_set_not_acquired(&keeper->lease_set, parts[i].entry, parts[i].number, unknown,
                                    now_ns);
             continue;
@@ -507,10 +508,10 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, permit_call_fn ve
         error = partial_call_ask(&partial, out_reply, out_failure);
         /* The node has answered on this connection, so renewals can rely on it. */
         pooled_conn_move(&view, error == TENURE_ERROR_NONE ? &keeper->renewals : keeper->client);
-        finish(keeper, ask, parts, error == TENURE_ERROR_NONE ? *out_reply : NULL,
+        finish(keeper, ask, parts, error == TENURE_ERROR_NONE ? *out_reply : nullptr,
                error == TENURE_ERROR_UNKNOWN);
     } else {
-        error = failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+        error = failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, nullptr);
     }
     free(reserved);
     free(parts);
@@ -561,7 +562,7 @@ uint64_t tenure_keeper_until_ns(struct tenure_keeper *keeper, const char *ns, co
     keeper_lock(keeper);
     const struct lease_set_entry *entry =
         lease_set_find(&keeper->lease_set, keeper_namespace(keeper, ns), slice_text(key));
-    bool holds = entry != NULL && lease_set_believes(entry, tenure_now_ns());
+    bool holds = entry != nullptr && lease_set_believes(entry, tenure_now_ns());
     uint64_t until_ns = holds ? held_lease_until_ns(&entry->lease) : 0;
     keeper_unlock(keeper);
     return until_ns;
@@ -577,7 +578,7 @@ bool tenure_keeper_drop(struct tenure_keeper *keeper, const struct tenure_verdic
     struct lease_set_entry *entry = lease_set_drop(&keeper->lease_set, slice_text(verdict->ns),
                                                    slice_text(verdict->key), verdict->epoch);
     keeper_unlock(keeper);
-    if (entry == NULL) {
+    if (entry == nullptr) {
         return false;
     }
     drop(ctx);

@@ -186,9 +186,9 @@ static size_t link_items(struct pass *pass)
     struct tenure_item *items = items_of(pass);
     size_t at = 0;
     for (unsigned i = 0; i < pass->count; i++) {
-        items[i].meta = items[i].meta_len > 0 ? pass->attached.base + at : NULL;
+        items[i].meta = items[i].meta_len > 0 ? pass->attached.base + at : nullptr;
         at += items[i].meta_len;
-        items[i].identity = items[i].identity_len > 0 ? pass->attached.base + at : NULL;
+        items[i].identity = items[i].identity_len > 0 ? pass->attached.base + at : nullptr;
         at += items[i].identity_len;
     }
     size_t count = pass->calls.len / sizeof(struct pipeline_call);

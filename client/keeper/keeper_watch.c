@@ -42,18 +42,18 @@ static void note_cause(struct lease_set *lease_set, const struct tenure_change *
 {
     struct lease_set_entry *entry =
         lease_set_find(lease_set, slice_text(change->ns), slice_text(change->key));
-    if (entry == NULL || entry->ended_token == entry->token || entry->lease.is_final) {
+    if (entry == nullptr || entry->ended_token == entry->token || entry->lease.is_final) {
         return;
     }
     bool is_namesake =
         change->kind == TENURE_CHANGE_REGRANTED && entry->acquires == 0 && entry->unsettled == 0;
     bool is_taken = (change->kind == TENURE_CHANGE_TRANSFERRED || is_namesake) &&
-                    change->token > entry->token && entry->deadline_cause == NULL;
+                    change->token > entry->token && entry->deadline_cause == nullptr;
     if (is_taken || (change->kind >= TENURE_CHANGE_RELEASED && change->token == entry->token)) {
         entry->ended_token = entry->token;
         entry->end_cause = is_taken ? "taken" : tenure_change_name(change->kind);
         free(entry->taker);
-        entry->taker = is_taken ? strdup(change->owner) : NULL;
+        entry->taker = is_taken ? strdup(change->owner) : nullptr;
     }
 }
 
@@ -94,9 +94,9 @@ static void take_change(struct tenure_keeper *keeper, const struct tenure_change
 static const struct tenure_change *wait_for_change(struct tenure_keeper *keeper,
                                                    struct tenure_watch *watch)
 {
-    const struct tenure_change *change = NULL;
-    enum tenure_error error = tenure_watch_next(watch, DEADLINE_MS_MAX, &change, NULL);
-    if (change == NULL) {
+    const struct tenure_change *change = nullptr;
+    enum tenure_error error = tenure_watch_next(watch, DEADLINE_MS_MAX, &change, nullptr);
+    if (change == nullptr) {
         uint64_t pause_ns = error != TENURE_ERROR_NONE ? PAUSE_NS : 0;
         sleeper_wait(&keeper->watcher_sleeper, tenure_now_ns() + pause_ns);
     }
@@ -110,24 +110,25 @@ void keeper_watch(struct tenure_keeper *keeper)
         .owner = tenure_client_owner(keeper->client),
         .cancel_fd = keeper->watcher_sleeper.event_fd,
     };
-    struct tenure_watch *watch = NULL;
+    struct tenure_watch *watch = nullptr;
     while (!keeper->stopping) {
         keeper->watches = keeper->lease_set.groups.count > 0;
         bool watches = keeper->watches;
         keeper_unlock(keeper);
-        const struct tenure_change *change = NULL;
-        if (watches && watch == NULL) {
-            CHECK(tenure_watch_create(keeper->client, &options, &watch, NULL) == TENURE_ERROR_NONE);
+        const struct tenure_change *change = nullptr;
+        if (watches && watch == nullptr) {
+            CHECK(tenure_watch_create(keeper->client, &options, &watch, nullptr) ==
+                  TENURE_ERROR_NONE);
         }
         if (watches) {
             change = wait_for_change(keeper, watch);
         } else {
             tenure_watch_destroy(watch);
-            watch = NULL;
+            watch = nullptr;
             sleeper_wait(&keeper->watcher_sleeper, UINT64_MAX);
         }
         keeper_lock_first(keeper);
-        if (change != NULL) {
+        if (change != nullptr) {
             take_change(keeper, change);
         }
     }

@@ -10,7 +10,7 @@ struct buf kept_permits_encode(const struct tenure_permit *permits, size_t count
     for (size_t i = 0; i < count && i < TENURE_PERMITS_MAX; i++) {
         const struct tenure_permit kept = {.weight = permits[i].weight,
                                            .exclusive = permits[i].exclusive};
-        const char *key = permits[i].key != NULL ? permits[i].key : "";
+        const char *key = permits[i].key != nullptr ? permits[i].key : "";
         buf_append(&bytes, &kept, sizeof kept);
         buf_append(&bytes, key, strlen(key) + 1);
     }

@@ -16,7 +16,7 @@ void outcome_map_of(const struct tenure_outcome *given, uint64_t called_ns, uint
                    .token = given->holder.token,
                    .ms_left = given->holder.ms_left},
     };
-    if (given->holder.owner != NULL) {
+    if (given->holder.owner != nullptr) {
         out_outcome->holder.owner = slice_text(given->holder.owner);
     }
     *out_answer = (struct held_lease_answer){

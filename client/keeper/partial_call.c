@@ -9,14 +9,14 @@
 
 static size_t text_size(const char *text)
 {
-    return text != NULL ? strlen(text) + 1 : 0;
+    return text != nullptr ? strlen(text) + 1 : 0;
 }
 
 static const char *copy_text(char **at, const char *text)
 {
     size_t size = text_size(text);
     if (size == 0) {
-        return NULL;
+        return nullptr;
     }
     char *copy = memcpy(*at, text, size);
     *at += size;
@@ -75,14 +75,14 @@ enum tenure_error partial_call_ask(const struct partial_call *partial,
         }
     }
     static const struct tenure_reply nothing;
-    struct tenure_reply *answered = NULL;
+    struct tenure_reply *answered = nullptr;
     enum tenure_error error = TENURE_ERROR_NONE;
     if (rest.item_count > 0 || call->item_count == 0) {
         struct tenure_permit_call ask =
-            partial->options != NULL ? *partial->options : (struct tenure_permit_call){0};
+            partial->options != nullptr ? *partial->options : (struct tenure_permit_call){0};
         ask.call = rest;
         error = partial->ask(partial->client, &ask, &answered, out_failure);
-    } else if (out_failure != NULL) {
+    } else if (out_failure != nullptr) {
         *out_failure = (struct tenure_failure){.error = TENURE_ERROR_NONE};
     }
     free(items);
@@ -93,7 +93,7 @@ enum tenure_error partial_call_ask(const struct partial_call *partial,
         *out_reply = answered;
         return TENURE_ERROR_NONE;
     }
-    *out_reply = join(partial, answered != NULL ? answered : &nothing);
+    *out_reply = join(partial, answered != nullptr ? answered : &nothing);
     tenure_reply_free(answered);
     return TENURE_ERROR_NONE;
 }

@@ -29,19 +29,19 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
                                                  void *ctx)
 {
     if (keeper->process != process_stamp()) {
-        return NULL;
+        return nullptr;
     }
     keeper_lock(keeper);
     struct lease_set_entry *entry =
         lease_set_ask_idle(&keeper->lease_set, keeper_namespace(keeper, ns), slice_text(key));
     keeper_unlock(keeper);
-    if (entry == NULL) {
-        return NULL;
+    if (entry == nullptr) {
+        return nullptr;
     }
-    bool idle = is_idle == NULL || is_idle(ctx);
-    struct tenure_reservation *reservation = idle ? calloc(1, sizeof *reservation) : NULL;
+    bool idle = is_idle == nullptr || is_idle(ctx);
+    struct tenure_reservation *reservation = idle ? calloc(1, sizeof *reservation) : nullptr;
     keeper_lock(keeper);
-    if (reservation != NULL) {
+    if (reservation != nullptr) {
         *reservation = (struct tenure_reservation){.keeper = keeper, .entry = entry};
         lease_set_reserve(&keeper->lease_set, entry);
     } else {
@@ -62,11 +62,11 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
     keeper_lock(keeper);
     const struct lease_set_entry *entry =
         lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
-    while (entry != NULL && entry->mark == ENTRY_MARK_ASKED) {
+    while (entry != nullptr && entry->mark == ENTRY_MARK_ASKED) {
         (void)pthread_cond_wait(&keeper->changed, &keeper->lock);
         entry = lease_set_find(&keeper->lease_set, ns_name, slice_text(key));
     }
-    bool reusable = entry != NULL && entry->mark == ENTRY_MARK_NONE &&
+    bool reusable = entry != nullptr && entry->mark == ENTRY_MARK_NONE &&
                     lease_set_believes(entry, tenure_now_ns());
     keeper_unlock(keeper);
     return reusable;
@@ -74,7 +74,7 @@ bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const 
 
 void tenure_reservation_end(struct tenure_reservation *reservation)
 {
-    if (reservation == NULL || reservation->keeper->process != process_stamp()) {
+    if (reservation == nullptr || reservation->keeper->process != process_stamp()) {
         return;
     }
     struct tenure_keeper *keeper = reservation->keeper;
@@ -138,7 +138,7 @@ enum tenure_error tenure_reservation_promote(struct tenure_reservation **reserva
     struct tenure_reservation *reserved = *reservation;
     struct tenure_call claim = *call;
     claim.destroy = false; /* implied here, and keeper_check() would refuse it */
-    *out_teardown = NULL;
+    *out_teardown = nullptr;
     struct keeper_time time = {0};
     enum tenure_error error = keeper_check(reserved->keeper, &claim, out_failure);
     if (error == TENURE_ERROR_NONE) {
@@ -159,17 +159,17 @@ enum tenure_error tenure_reservation_promote(struct tenure_reservation **reserva
     int cancel_state = keeper_defer_cancel();
     if (!begin_claim(reserved, &time)) {
         keeper_allow_cancel(cancel_state);
-        return failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+        return failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, nullptr);
     }
     claim = keeper_remaining_call(&claim, &time);
     uint64_t called_ns = tenure_now_ns();
     error = tenure_teardown_begin(reserved->keeper->client, &claim, out_teardown, out_reply,
                                   out_failure);
     end_claim(reserved, called_ns, call->ttl_ms, error,
-              error == TENURE_ERROR_NONE ? *out_reply : NULL);
-    if (*out_teardown != NULL) {
+              error == TENURE_ERROR_NONE ? *out_reply : nullptr);
+    if (*out_teardown != nullptr) {
         teardown_on_end(*out_teardown, on_teardown_ended, reserved);
-        *reservation = NULL;
+        *reservation = nullptr;
     }
     keeper_allow_cancel(cancel_state);
     return error;

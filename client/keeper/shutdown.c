@@ -53,8 +53,8 @@ static bool has_newer_token(const struct lease_set_entry *entry, uint64_t token,
 static struct tenure_teardown *claim(const struct ending *ending,
                                      const struct lease_set_entry *entry, bool *out_gone)
 {
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
     struct tenure_item item = {
         .key = (const char *)entry->key.base, .has_if_token = true, .if_token = entry->token};
     struct tenure_call call = {.ns = (const char *)entry->ns.base,
@@ -63,7 +63,7 @@ static struct tenure_teardown *claim(const struct ending *ending,
                                .item_count = 1};
     *out_gone = false;
     while ((call.deadline_ms = left_ms(ending)) != 0 &&
-           tenure_teardown_begin(ending->client, &call, &teardown, &reply, NULL) ==
+           tenure_teardown_begin(ending->client, &call, &teardown, &reply, nullptr) ==
                TENURE_ERROR_NONE) {
         const struct tenure_outcome *outcome = &reply->outcomes[0];
         bool lapsed = outcome->kind == TENURE_OUTCOME_LAPSED && item.has_if_token;
@@ -83,11 +83,11 @@ static void tear_down(struct ending *ending, const struct lease_set_entry *entry
 {
     bool gone = false;
     struct tenure_teardown *teardown = claim(ending, entry, &gone);
-    if (teardown != NULL) {
+    if (teardown != nullptr) {
         ending->how->stop(ending->how->ctx, (const char *)entry->ns.base,
                           (const char *)entry->key.base, ending->end_ns);
         uint64_t ms = max_u64(left_ms(ending), DEADLINE_MS_MIN);
-        gone = tenure_teardown_end(teardown, ms, NULL) == TENURE_ERROR_NONE;
+        gone = tenure_teardown_end(teardown, ms, nullptr) == TENURE_ERROR_NONE;
     }
     ending->left += gone ? 0 : 1;
 }
@@ -120,13 +120,13 @@ static void on_released(void *ctx, size_t idx, enum tenure_error error,
     }
     for (size_t i = 0; i < call->item_count; i++) {
         struct tenure_item *item = &releases->items[first + i];
-        if (reply != NULL &&
+        if (reply != nullptr &&
             has_newer_token(releases->leases[first + i], item->if_token, &reply->outcomes[i])) {
             item->if_token = reply->outcomes[i].holder.token;
             continue;
         }
-        releases->ending->left -= reply != NULL && is_gone(reply->outcomes[i].kind) ? 1 : 0;
-        releases->leases[first + i] = NULL;
+        releases->ending->left -= reply != nullptr && is_gone(reply->outcomes[i].kind) ? 1 : 0;
+        releases->leases[first + i] = nullptr;
     }
 }
 
@@ -134,16 +134,16 @@ static void on_released(void *ctx, size_t idx, enum tenure_error error,
  * calls. */
 static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
 {
-    struct tenure_call *call = NULL;
+    struct tenure_call *call = nullptr;
     size_t call_count = 0;
     size_t count = 0;
     size_t len = 0;
     for (size_t i = 0; i < releases->count; i++) {
         struct lease_set_entry *entry = releases->leases[i];
-        if (entry == NULL) {
+        if (entry == nullptr) {
             continue;
         }
-        if (call == NULL || call->item_count == LEASE_SET_BATCH_MAX ||
+        if (call == nullptr || call->item_count == LEASE_SET_BATCH_MAX ||
             len > LEASE_SET_BATCH_LEN_MAX || !slice_equal(slice_text(call->ns), entry->ns)) {
             releases->calls[call_count] =
                 (struct pipeline_call){.method = PROTO_METHOD_RELEASE,
@@ -199,7 +199,7 @@ static struct lease_set_entry **list_held(const struct lease_set *lease_set, siz
         xcalloc(lease_set->all.count + 1, sizeof(struct lease_set_entry *));
     size_t count = 0;
     uint64_t now_ns = tenure_now_ns();
-    for (struct tree_node *node = tree_first(&lease_set->all); node != NULL;
+    for (struct tree_node *node = tree_first(&lease_set->all); node != nullptr;
          node = tree_next(node)) {
         struct lease_set_entry *entry = CONTAINER_OF(node, struct lease_set_entry, node);
         if (lease_set_believes(entry, now_ns)) {
@@ -214,7 +214,7 @@ static struct lease_set_entry **list_held(const struct lease_set *lease_set, siz
 static void tell_host(const struct ending *ending, int change)
 {
     struct client_host *host = ending->client->host;
-    if (host != NULL && ending->how->stop != NULL) {
+    if (host != nullptr && ending->how->stop != nullptr) {
         host->on_shutdown(host, change);
     }
 }
@@ -231,7 +231,7 @@ static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
     keeper_unlock(keeper);
     if (!stopped) {
         ending->left = count;
-    } else if (ending->how->stop == NULL) {
+    } else if (ending->how->stop == nullptr) {
         release_all(ending, leases, count);
     } else {
         for (size_t i = 0; i < count; i++) {
@@ -250,14 +250,14 @@ size_t tenure_client_shutdown(struct tenure_client **client, struct tenure_keepe
     struct ending ending = {.client = *client,
                             .how = how,
                             .end_ns = tenure_now_ns() + ms_to_ns(min_u64(length_ms, TTL_MS_MAX))};
-    if (keeper != NULL && *keeper != NULL) {
+    if (keeper != nullptr && *keeper != nullptr) {
         if ((*keeper)->process == process_stamp() && !end_keeper(&ending, *keeper)) {
             return ending.left;
         }
         tenure_keeper_destroy(*keeper);
-        *keeper = NULL;
+        *keeper = nullptr;
     }
     tenure_client_destroy(*client);
-    *client = NULL;
+    *client = nullptr;
     return ending.left;
 }

@@ -76,7 +76,7 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     const struct tenure_item item = {
         .key = teardown->key, .has_if_token = true, .if_token = teardown->lease.token};
     struct tenure_call call = call_of(teardown, &item);
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     uint64_t called_ns = tenure_now_ns();
     uint64_t number = held_lease_ask(&teardown->lease, called_ns, teardown->ttl_ms);
     uint64_t length_ms = min_u64(teardown->ttl_ms / 3, DEADLINE_MS_MAX);
@@ -86,7 +86,7 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     teardown->refresh_ns = called_ns;
     sleeper_alarm(&teardown->sleeper, UINT64_MAX);
     pthread_mutex_unlock(&teardown->lock);
-    enum tenure_error error = tenure_heartbeat(&teardown->view, &call, &reply, NULL);
+    enum tenure_error error = tenure_heartbeat(&teardown->view, &call, &reply, nullptr);
     pthread_mutex_lock(&teardown->lock);
     if (error == TENURE_ERROR_NONE) {
         note(teardown, number, called_ns, &reply->outcomes[0]);
@@ -133,7 +133,7 @@ static void release(struct tenure_teardown *teardown)
     const struct tenure_item item = {
         .key = teardown->key, .has_if_token = true, .if_token = teardown->lease.token};
     const struct tenure_call call = call_of(teardown, &item);
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     uint64_t end_ns = teardown->end_ns;
     held_lease_let_go(&teardown->lease);
     pthread_mutex_unlock(&teardown->lock);
@@ -160,7 +160,7 @@ static void *run(void *ctx)
     }
     release(teardown);
     pthread_mutex_unlock(&teardown->lock);
-    return NULL;
+    return nullptr;
 }
 
 /* --- its beginning ---------------------------------------------------------------------------- */
@@ -181,12 +181,12 @@ static struct tenure_teardown *create(struct tenure_client *client, const struct
     struct tenure_teardown *teardown = xcalloc(1, sizeof *teardown);
     client_init_view(&teardown->view, client);
     teardown->process = process_stamp();
-    teardown->ns = strdup(call->ns != NULL ? call->ns : client->ns);
-    teardown->key = strdup(call->items[0].key != NULL ? call->items[0].key : "");
-    teardown->owner = strdup(call->owner != NULL ? call->owner : tenure_client_owner(client));
-    CHECK(teardown->ns != NULL && teardown->key != NULL && teardown->owner != NULL);
+    teardown->ns = strdup(call->ns != nullptr ? call->ns : client->ns);
+    teardown->key = strdup(call->items[0].key != nullptr ? call->items[0].key : "");
+    teardown->owner = strdup(call->owner != nullptr ? call->owner : tenure_client_owner(client));
+    CHECK(teardown->ns != nullptr && teardown->key != nullptr && teardown->owner != nullptr);
     teardown->ttl_ms = call->ttl_ms;
-    (void)pthread_mutex_init(&teardown->lock, NULL);
+    (void)pthread_mutex_init(&teardown->lock, nullptr);
     held_lease_init(&teardown->lease);
     return teardown;
 }
@@ -197,9 +197,9 @@ static bool is_invalid(const struct tenure_client *client, const struct tenure_c
 {
     const struct tenure_item *item = &call->items[0];
     uint64_t deadline_ms = 0;
-    return client_deadline(client, call->deadline_ms, &deadline_ms, NULL) != TENURE_ERROR_NONE ||
+    return client_deadline(client, call->deadline_ms, &deadline_ms, nullptr) != TENURE_ERROR_NONE ||
            call->wait_ms > deadline_ms || call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX ||
-           (item->identity != NULL && item->identity_len > IDENTITY_LEN_MAX);
+           (item->identity != nullptr && item->identity_len > IDENTITY_LEN_MAX);
 }
 
 /* Starts the thread that refreshes the granted marker. If the thread cannot be created, releases
@@ -223,7 +223,7 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
                                         struct tenure_reply **out_reply,
                                         struct tenure_failure *out_failure)
 {
-    *out_teardown = NULL;
+    *out_teardown = nullptr;
     if (call->item_count != 1) {
         struct violation violation;
         violation_set_u64(&violation, "keys", call->item_count, RULE_ITEMS);
@@ -238,18 +238,19 @@ enum tenure_error tenure_teardown_begin(struct tenure_client *client,
     if (!sleeper_init(&teardown->sleeper)) {
         free_all(teardown);
         return failure_set(out_failure, STATUS_NO_MEMORY,
-                           slice_text("cannot create a file descriptor"), NULL);
+                           slice_text("cannot create a file descriptor"), nullptr);
     }
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     enum tenure_error error = teardown_claim(&teardown->view, call, &reply, &failure);
     bool granted = error == TENURE_ERROR_NONE && reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
     if (granted && !hold_marker(teardown, &reply->outcomes[0])) {
         tenure_reply_free(reply);
         granted = false;
-        error = failure_set(&failure, STATUS_UNKNOWN, slice_text("cannot create a thread"), NULL);
+        error =
+            failure_set(&failure, STATUS_UNKNOWN, slice_text("cannot create a thread"), nullptr);
     }
-    if (out_failure != NULL) {
+    if (out_failure != nullptr) {
         *out_failure = failure;
     }
     if (error == TENURE_ERROR_NONE) {
@@ -291,7 +292,7 @@ uint64_t tenure_teardown_until_ns(struct tenure_teardown *teardown)
 enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown, uint64_t deadline_ms,
                                       struct tenure_failure *out_failure)
 {
-    if (teardown == NULL || teardown->process != process_stamp()) {
+    if (teardown == nullptr || teardown->process != process_stamp()) {
         return TENURE_ERROR_NONE; /* a child has no marker */
     }
     uint64_t length_ms = deadline_ms != 0 ? deadline_ms : teardown->view.deadline_ms;
@@ -303,12 +304,12 @@ enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown, uint64_t
     sleeper_alarm(&teardown->sleeper, min_u64(overdue_ns, teardown->end_ns));
     pthread_mutex_unlock(&teardown->lock);
     sleeper_wake(&teardown->sleeper);
-    CHECK(pthread_join(teardown->thread, NULL) == 0);
+    CHECK(pthread_join(teardown->thread, nullptr) == 0);
     enum tenure_error error = teardown->released;
-    if (error != TENURE_ERROR_NONE && out_failure != NULL) {
+    if (error != TENURE_ERROR_NONE && out_failure != nullptr) {
         *out_failure = teardown->failure;
     }
-    if (teardown->on_end != NULL) {
+    if (teardown->on_end != nullptr) {
         teardown->on_end(teardown->on_end_ctx);
     }
     free_all(teardown);

@@ -152,7 +152,7 @@ enum tenure_error teardown_claim(struct tenure_client *client, const struct tenu
     draw_nonce(&claim);
     use_nonce(&claim);
     do {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         struct tenure_failure failure;
         next.deadline_ms = left_ms;
         next.wait_ms = claim.waits ? min_u64(ms_until(claim.wait_end_ns), left_ms) : 0;
@@ -183,6 +183,7 @@ enum tenure_error teardown_claim(struct tenure_client *client, const struct tenu
         left_ms = ms_until(claim.end_ns);
         left_ms = claim.unknown || left_ms == 0 ? left_ms : max_u64(left_ms, DEADLINE_MS_MIN);
     } while (left_ms >= DEADLINE_MS_MIN);
-    return claim.ever_unknown ? TENURE_ERROR_UNKNOWN
-                              : failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+    return claim.ever_unknown
+               ? TENURE_ERROR_UNKNOWN
+               : failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, nullptr);
 }

@@ -5,7 +5,7 @@
  * cluster may still have it. */
 static uint64_t held_token(const struct lease_set_entry *entry)
 {
-    if (entry == NULL) {
+    if (entry == nullptr) {
         return 0;
     }
     return max_u64(entry->leftover, entry->token);
@@ -19,8 +19,8 @@ static bool is_ours(const struct lease_set_entry *entry, const struct release *r
     if (!release->named || release->token == held) {
         return true;
     }
-    return entry != NULL && (release->token == entry->lease.token ||
-                             (entry->unsettled != 0 && release->token > held));
+    return entry != nullptr && (release->token == entry->lease.token ||
+                                (entry->unsettled != 0 && release->token > held));
 }
 
 bool release_begin(struct lease_set *lease_set, struct release *release)
@@ -30,16 +30,16 @@ bool release_begin(struct lease_set *lease_set, struct release *release)
     }
     const struct lease_set_entry *entry = lease_set_find(lease_set, release->ns, release->key);
     release->token = release->named ? release->token : held_token(entry);
-    release->unsettled = entry != NULL && entry->unsettled != 0;
+    release->unsettled = entry != nullptr && entry->unsettled != 0;
     bool closes = is_ours(entry, release) && !lease_set_busy(lease_set, release->ns, release->key);
-    release->entry = closes ? lease_set_release(lease_set, release->ns, release->key) : NULL;
+    release->entry = closes ? lease_set_release(lease_set, release->ns, release->key) : nullptr;
     return true;
 }
 
 void release_abandon(struct lease_set *lease_set, const struct release *release)
 {
     struct lease_set_entry *entry = lease_set_find(lease_set, release->ns, release->key);
-    if (entry == NULL || !is_ours(entry, release)) {
+    if (entry == nullptr || !is_ours(entry, release)) {
         return;
     }
     if (lease_set_busy(lease_set, release->ns, release->key)) {
@@ -63,11 +63,11 @@ bool release_retarget(struct release *release, const struct outcome *outcome)
 void release_end(struct lease_set *lease_set, const struct release *release,
                  const struct held_lease_answer *answer, uint64_t now_ns)
 {
-    if (release->entry != NULL) {
+    if (release->entry != nullptr) {
         bool refused =
-            answer == NULL || (release->named && answer->outcome->kind == OUTCOME_KIND_STALE);
+            answer == nullptr || (release->named && answer->outcome->kind == OUTCOME_KIND_STALE);
         lease_set_released(lease_set, release->entry, refused);
-    } else if (answer != NULL && answer->outcome->kind == OUTCOME_KIND_RELEASED) {
+    } else if (answer != nullptr && answer->outcome->kind == OUTCOME_KIND_RELEASED) {
         /* The key had another token than ours, so our lease had ended before. */
         const struct lease_set_loss loss = {.ns = release->ns,
                                             .key = release->key,

@@ -35,10 +35,10 @@ void renew_groups_init(struct lease_set *lease_set)
 void renew_batch_leave(struct lease_set *lease_set, struct lease_set_entry *entry)
 {
     struct renew_group *group = entry->group;
-    if (group == NULL) {
+    if (group == nullptr) {
         return;
     }
-    entry->group = NULL;
+    entry->group = nullptr;
     if (group->due.count > 1) {
         heap_remove(&group->due, &entry->due);
         heap_moved(&lease_set->turns, &group->turn);
@@ -67,17 +67,17 @@ static struct renew_group *find_group(const struct lease_set *lease_set, struct 
     struct buf id = group_id(ns, ttl_ms);
     struct tree_node *node = tree_find(&lease_set->groups, buf_slice(&id));
     buf_deinit(&id);
-    return node != NULL ? CONTAINER_OF(node, struct renew_group, node) : NULL;
+    return node != nullptr ? CONTAINER_OF(node, struct renew_group, node) : nullptr;
 }
 
 void renew_batch_join(struct lease_set *lease_set, struct lease_set_entry *entry, uint64_t ttl_ms)
 {
-    if (entry->group != NULL && entry->group->ttl_ms == ttl_ms) {
+    if (entry->group != nullptr && entry->group->ttl_ms == ttl_ms) {
         return;
     }
     renew_batch_leave(lease_set, entry);
     struct renew_group *group = find_group(lease_set, entry->ns, ttl_ms);
-    if (group == NULL) {
+    if (group == nullptr) {
         group = xcalloc(1, sizeof *group);
         group->ttl_ms = ttl_ms;
         group->id = group_id(entry->ns, ttl_ms);
@@ -104,7 +104,7 @@ void renew_batch_schedule(struct lease_set *lease_set, struct lease_set_entry *e
 static const struct renew_group *next_group(const struct lease_set *lease_set)
 {
     const struct heap_node *next = heap_min(&lease_set->turns);
-    return next != NULL ? CONTAINER_OF_CONST(next, struct renew_group, turn) : NULL;
+    return next != nullptr ? CONTAINER_OF_CONST(next, struct renew_group, turn) : nullptr;
 }
 
 const struct renew_group *renew_batch_of_batch(const struct lease_set *lease_set,
@@ -113,7 +113,7 @@ const struct renew_group *renew_batch_of_batch(const struct lease_set *lease_set
     if (batch->count > 0) {
         return find_group(lease_set, batch->entries[0]->ns, batch->ttl_ms);
     }
-    return batch->joins || lease_set_due_ns(lease_set) <= now_ns ? next_group(lease_set) : NULL;
+    return batch->joins || lease_set_due_ns(lease_set) <= now_ns ? next_group(lease_set) : nullptr;
 }
 
 /* Returns true if the entry's renewal needs a request of its own, to carry its permits. */
@@ -145,12 +145,12 @@ bool renew_batch_pick(const struct renew_group *group, uint64_t now_ns,
 uint64_t lease_set_due_ns(const struct lease_set *lease_set)
 {
     const struct renew_group *group = next_group(lease_set);
-    return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
+    return group != nullptr ? first_of(group)->due_ns : UINT64_MAX;
 }
 
 static bool is_urgent(const struct lease_set_entry *entry, uint64_t ttl_ms, uint64_t at_ns)
 {
-    return entry->group != NULL && entry->group->ttl_ms < ttl_ms && entry->due_ns < at_ns &&
+    return entry->group != nullptr && entry->group->ttl_ms < ttl_ms && entry->due_ns < at_ns &&
            entry->end_ns < at_ns + ms_to_ns(entry->group->ttl_ms) / URGENT_PARTS;
 }
 
@@ -158,7 +158,7 @@ bool lease_set_has_urgent(const struct lease_set *lease_set, uint64_t ttl_ms, ui
 {
     const struct renew_group *group = next_group(lease_set);
     const struct heap_node *ending = heap_min(&lease_set->ends);
-    return group != NULL && ending != NULL &&
+    return group != nullptr && ending != nullptr &&
            (is_urgent(first_of(group), ttl_ms, at_ns) ||
             is_urgent(CONTAINER_OF_CONST(ending, struct lease_set_entry, end), ttl_ms, at_ns));
 }

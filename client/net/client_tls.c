@@ -73,10 +73,10 @@ bool client_tls_is_available(void)
 
 struct client_tls *client_tls_create(struct slice trusted)
 {
-    SSL_CTX *context = enter_openssl() ? SSL_CTX_new(TLS_client_method()) : NULL;
-    bool fine = context != NULL && add_trusted(context, trusted);
+    SSL_CTX *context = enter_openssl() ? SSL_CTX_new(TLS_client_method()) : nullptr;
+    bool fine = context != nullptr && add_trusted(context, trusted);
     if (fine) {
-        SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+        SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
         (void)X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
         (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET);
         (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
@@ -88,7 +88,7 @@ struct client_tls *client_tls_create(struct slice trusted)
     }
     leave_openssl();
     if (!fine) {
-        return NULL;
+        return nullptr;
     }
     struct client_tls *tls = xmalloc(sizeof *tls);
     tls->context = context;
@@ -97,7 +97,7 @@ struct client_tls *client_tls_create(struct slice trusted)
 
 void client_tls_destroy(struct client_tls *tls)
 {
-    if (tls != NULL) {
+    if (tls != nullptr) {
         if (enter_openssl()) {
             SSL_CTX_free(tls->context);
         } else {
@@ -111,26 +111,26 @@ void client_tls_destroy(struct client_tls *tls)
 struct client_tls_session *client_tls_connect(struct client_tls *tls, const char *name)
 {
     struct client_tls_session *session = xmalloc(sizeof *session);
-    session->ssl = enter_openssl() ? SSL_new(tls->context) : NULL;
-    if (session->ssl != NULL) {
+    session->ssl = enter_openssl() ? SSL_new(tls->context) : nullptr;
+    if (session->ssl != nullptr) {
         BIO *in = BIO_new(BIO_s_mem());
         BIO *out = BIO_new(BIO_s_mem());
-        CHECK(in != NULL && out != NULL);
+        CHECK(in != nullptr && out != nullptr);
         SSL_set_bio(session->ssl, in, out);
         SSL_set_connect_state(session->ssl);
     }
-    bool named = session->ssl != NULL && expect_name(session->ssl, name);
+    bool named = session->ssl != nullptr && expect_name(session->ssl, name);
     leave_openssl();
     if (!named) {
         client_tls_session_destroy(session);
-        return NULL;
+        return nullptr;
     }
     return session;
 }
 
 void client_tls_session_destroy(struct client_tls_session *session)
 {
-    if (session != NULL) {
+    if (session != nullptr) {
         if (enter_openssl()) {
             SSL_free(session->ssl);
         } else {
@@ -150,7 +150,7 @@ bool client_tls_receive(struct client_tls_session *session, struct slice bytes,
                         struct buf *out_plain, struct buf *out,
                         struct client_tls_failure *out_failure)
 {
-    bool locks = !client_tls_ready(session) || pthread_getspecific(thread_key) == NULL;
+    bool locks = !client_tls_ready(session) || pthread_getspecific(thread_key) == nullptr;
     bool available = locks ? enter_openssl() : begin_use();
     int error = SSL_ERROR_SSL;
     if (available || client_tls_ready(session)) {
@@ -193,7 +193,7 @@ static bool enter_openssl(void)
         prepare();
     }
     (void)pthread_setspecific(thread_key, &thread_key);
-    return begin_use() && OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1;
+    return begin_use() && OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, nullptr) == 1;
 }
 
 /* Registers the handlers. OpenSSL and ending threads will call them, so from now on dlclose() must
@@ -202,18 +202,18 @@ static void prepare(void)
 {
     Dl_info library;
     if (dladdr(&thread_key, &library) != 0 &&
-        dlopen(library.dli_fname, RTLD_LAZY | RTLD_NOLOAD | RTLD_NODELETE) == NULL) {
+        dlopen(library.dli_fname, RTLD_LAZY | RTLD_NOLOAD | RTLD_NODELETE) == nullptr) {
         (void)dlerror(); /* the code is in the program itself */
     }
     /* The destructor of the older key runs first, so this one is created before OpenSSL's. */
     CHECK(pthread_key_create(&thread_key, on_thread_end) == 0);
-    CHECK(pthread_atfork(NULL, NULL, on_fork) == 0);
+    CHECK(pthread_atfork(nullptr, nullptr, on_fork) == 0);
 #if OPENSSL_VERSION_MAJOR < 4
     /* The newest handler runs first, so this one is registered after those of OpenSSL's start.
      * OpenSSL's manual promises neither that order, nor that the handlers run before it frees
      * anything. cluster/remote_exit_inside_openssl fails if the cleanup does not wait for this one,
      * and cluster/remote_exit_during_handshake may crash if it comes too late. */
-    if (OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1) {
+    if (OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, nullptr) == 1) {
         CHECK(OPENSSL_atexit(on_cleanup) == 1);
     }
 #endif
@@ -236,7 +236,7 @@ static void on_cleanup(void)
 {
     atomic_store(&is_cleaned_up, true);
     for (unsigned ms = 0; ms < CLEANUP_WAIT_MS && atomic_load(&user_count) > 0; ms++) {
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
 }
 
@@ -278,15 +278,15 @@ static void abandon(void *object)
 
 static bool add_trusted(SSL_CTX *context, struct slice trusted)
 {
-    if (trusted.base == NULL) {
+    if (trusted.base == nullptr) {
         return SSL_CTX_set_default_verify_paths(context) == 1;
     }
     BIO *bio = BIO_new_mem_buf(trusted.base, (int)trusted.len);
-    CHECK(bio != NULL);
+    CHECK(bio != nullptr);
     bool found = false;
     char no_passphrase[] = ""; /* or OpenSSL would ask the terminal for one */
     for (X509 *certificate;
-         (certificate = PEM_read_bio_X509(bio, NULL, NULL, no_passphrase)) != NULL;) {
+         (certificate = PEM_read_bio_X509(bio, nullptr, nullptr, no_passphrase)) != nullptr;) {
         found = X509_STORE_add_cert(SSL_CTX_get_cert_store(context), certificate) == 1 || found;
         X509_free(certificate);
     }
@@ -317,7 +317,7 @@ static int read_plain(SSL *ssl, struct buf *out_plain)
 {
     for (;;) {
         uint8_t *room = buf_reserve(out_plain, PIECE_LEN);
-        if (room == NULL) {
+        if (room == nullptr) {
             return SSL_ERROR_SSL;
         }
         int len = SSL_read(ssl, room, PIECE_LEN);
@@ -350,13 +350,13 @@ static struct client_tls_failure describe_failure(const SSL *ssl, int error)
     } else if (error == SSL_ERROR_ZERO_RETURN) {
         why = "it closed the connection";
     }
-    return (struct client_tls_failure){.why = why != NULL ? why : "malformed TLS",
+    return (struct client_tls_failure){.why = why != nullptr ? why : "malformed TLS",
                                        .untrusted = verdict != X509_V_OK};
 }
 
 static void take_ciphertext(SSL *ssl, struct buf *out)
 {
-    char *bytes = NULL;
+    char *bytes = nullptr;
     long len = BIO_get_mem_data(SSL_get_wbio(ssl), &bytes);
     if (len > 0) {
         buf_append(out, bytes, (size_t)len);

@@ -41,5 +41,5 @@ void fork_lock_release(enum fork_lock lock)
 {
     int cancel_state = cancel_states[lock];
     (void)pthread_mutex_unlock(&mutexes[lock]);
-    (void)pthread_setcancelstate(cancel_state, NULL);
+    (void)pthread_setcancelstate(cancel_state, nullptr);
 }

@@ -56,7 +56,7 @@ struct lookup *lookup_start(const struct url_node *node)
 
 const struct lookup_result *lookup_result(const struct lookup *lookup)
 {
-    return atomic_load(&lookup->done) ? &lookup->result : NULL;
+    return atomic_load(&lookup->done) ? &lookup->result : nullptr;
 }
 
 int lookup_fd(const struct lookup *lookup)
@@ -68,14 +68,14 @@ struct lookup_result lookup_last(const struct url_node *node)
 {
     fork_lock_take(FORK_LOCK_REMOTE);
     const struct known_name *known = *find_name(node);
-    struct lookup_result result = known != NULL ? known->result : (struct lookup_result){0};
+    struct lookup_result result = known != nullptr ? known->result : (struct lookup_result){0};
     fork_lock_release(FORK_LOCK_REMOTE);
     return result;
 }
 
 void lookup_abandon(struct lookup *lookup)
 {
-    if (lookup != NULL && atomic_fetch_sub(&lookup->references, 1) == 1) {
+    if (lookup != nullptr && atomic_fetch_sub(&lookup->references, 1) == 1) {
         if (lookup->fd >= 0) {
             (void)close(lookup->fd);
         }
@@ -106,7 +106,7 @@ static void *run_thread(void *ctx)
     if (lookup->result.count > 0) {
         fork_lock_take(FORK_LOCK_REMOTE);
         struct known_name **known = find_name(&lookup->node);
-        *known = *known != NULL ? *known : xcalloc(1, sizeof **known);
+        *known = *known != nullptr ? *known : xcalloc(1, sizeof **known);
         **known = (struct known_name){(*known)->next, lookup->node, lookup->result};
         fork_lock_release(FORK_LOCK_REMOTE);
     }
@@ -114,14 +114,14 @@ static void *run_thread(void *ctx)
     (void)eventfd_write(lookup->fd, 1);
     lookup_abandon(lookup);
     atomic_fetch_sub(&thread_count, 1);
-    return NULL;
+    return nullptr;
 }
 
 static void resolve(struct lookup *lookup, int flags)
 {
     const struct addrinfo hints = {.ai_flags = flags | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM};
     struct lookup_result *result = &lookup->result;
-    struct addrinfo *all = NULL;
+    struct addrinfo *all = nullptr;
     char port[8];
     (void)snprintf(port, sizeof port, "%u", (unsigned)lookup->node.port);
     int error = getaddrinfo(lookup->node.host, port, &hints, &all);
@@ -129,7 +129,7 @@ static void resolve(struct lookup *lookup, int flags)
     if (error != 0) {
         return;
     }
-    for (const struct addrinfo *at = all; at != NULL && result->count < LOOKUP_ADDRESSES_MAX;
+    for (const struct addrinfo *at = all; at != nullptr && result->count < LOOKUP_ADDRESSES_MAX;
          at = at->ai_next) {
         if (at->ai_addrlen <= sizeof result->addresses[0]) {
             memcpy(&result->addresses[result->count++], at->ai_addr, at->ai_addrlen);
@@ -142,7 +142,7 @@ static void resolve(struct lookup *lookup, int flags)
 static struct known_name **find_name(const struct url_node *node)
 {
     struct known_name **at = &known_names;
-    while (*at != NULL &&
+    while (*at != nullptr &&
            ((*at)->node.port != node->port || strcmp((*at)->node.host, node->host) != 0)) {
         at = &(*at)->next;
     }

@@ -20,8 +20,8 @@ static inline bool thread_start(pthread_t *out_thread, void *(*run)(void *ctx), 
         (void)sigdelset(&blocked, faults[i]);
     }
     (void)pthread_sigmask(SIG_BLOCK, &blocked, &before);
-    int code = pthread_create(out_thread, NULL, run, ctx);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int code = pthread_create(out_thread, nullptr, run, ctx);
+    (void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return code == 0;
 }
 

@@ -18,7 +18,7 @@ static bool begins_with_token(struct slice text)
         return false;
     }
     for (size_t at = PREFIX_LEN; at < TOKEN_FILE_TOKEN_LEN; at++) {
-        if (text.base[at] == 0 || strchr("0123456789abcdefABCDEF", text.base[at]) == NULL) {
+        if (text.base[at] == 0 || strchr("0123456789abcdefABCDEF", text.base[at]) == nullptr) {
             return false;
         }
     }
@@ -58,7 +58,7 @@ bool token_file_parse(struct buf *text, struct token_file *out_file)
     }
     *out_file = (struct token_file){.token = slice_from(text->base + at, TOKEN_FILE_TOKEN_LEN)};
     const uint8_t *root = memmem(text->base + end, text->len - end, PEM_BEGIN, strlen(PEM_BEGIN));
-    if (root != NULL) {
+    if (root != nullptr) {
         out_file->root = slice_from(root, text->len - (size_t)(root - text->base));
     }
     return true;
@@ -66,7 +66,7 @@ bool token_file_parse(struct buf *text, struct token_file *out_file)
 
 bool token_is_within(const char *text)
 {
-    for (const char *at = text; (at = strstr(at, TOKEN_FILE_PREFIX)) != NULL; at++) {
+    for (const char *at = text; (at = strstr(at, TOKEN_FILE_PREFIX)) != nullptr; at++) {
         if (begins_with_token(slice_from(at, strnlen(at, TOKEN_FILE_TOKEN_LEN)))) {
             return true;
         }

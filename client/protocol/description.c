@@ -90,8 +90,8 @@ bool proto_description_read(struct proto_decoder *decoder, const msgpack_object 
     const msgpack_object_array *permits = slot_array(&slots, DESCRIPTION_SLOT_PERMITS);
     const msgpack_object_array *holders = slot_array(&slots, DESCRIPTION_SLOT_HOLDERS);
     const msgpack_object_array *waiters = slot_array(&slots, DESCRIPTION_SLOT_WAITERS);
-    if (slots.failed || permits == NULL || permits->size > PERMITS_MAX || holders == NULL ||
-        waiters == NULL || holders->size + waiters->size > LIST_PAGE_MAX) {
+    if (slots.failed || permits == nullptr || permits->size > PERMITS_MAX || holders == nullptr ||
+        waiters == nullptr || holders->size + waiters->size > LIST_PAGE_MAX) {
         return false;
     }
     description->permits = decoder->permits;
@@ -162,7 +162,7 @@ static bool own_permit_read(const msgpack_object *object, struct permit *permit)
     permit->weight = slot_u64_or(&slots, SHARE_SLOT_WEIGHT, 1);
     permit->limit = slot_u64_or(&slots, SHARE_SLOT_LIMIT, 0);
     permit->exclusive = slot_bool(&slots, SHARE_SLOT_EXCLUSIVE);
-    return !slots.failed && permit->key.base != NULL;
+    return !slots.failed && permit->key.base != nullptr;
 }
 
 static bool share_read(const msgpack_object *object, bool waiting, uint64_t clock_ms,
@@ -185,6 +185,6 @@ static bool share_read(const msgpack_object *object, bool waiting, uint64_t cloc
     share->limit = slot_u64_or(&slots, SHARE_SLOT_LIMIT, PERMIT_ALL);
     share->since_ms = slot_u64(&slots, SHARE_SLOT_SINCE_MS);
     uint64_t ms_left = slot_u64(&slots, SHARE_SLOT_MS_LEFT);
-    return known && !slots.failed && share->key.base != NULL && share->owner.base != NULL &&
+    return known && !slots.failed && share->key.base != nullptr && share->owner.base != nullptr &&
            add_u64(clock_ms, ms_left, &share->expiry_ms);
 }

@@ -20,8 +20,8 @@ static bool owners_fit(const struct proto_request *request, const struct proto_r
     bool fits = reply->lease_count == request->op.key_count;
     for (uint32_t i = 0; fits && i < reply->lease_count; i++) {
         const struct lease_view *lease = &reply->leases[i];
-        fits = lease->key.base == NULL || (slice_equal(lease->key, request->op.keys[i].key) &&
-                                           slice_equal(lease->ns, request->op.ns));
+        fits = lease->key.base == nullptr || (slice_equal(lease->key, request->op.keys[i].key) &&
+                                              slice_equal(lease->ns, request->op.ns));
     }
     return fits;
 }
@@ -34,8 +34,8 @@ static bool page_fits(const struct proto_request *request, const struct proto_re
     bool fits = reply->lease_count <= (request->limit == 0 ? LIST_PAGE_MAX : request->limit);
     for (uint32_t i = 0; fits && i < reply->lease_count; i++) {
         const struct lease_view *lease = &reply->leases[i];
-        fits = lease->key.base != NULL && slice_equal(lease->ns, request->op.ns) &&
-               (last.base == NULL || slice_compare(lease->key, last) > 0);
+        fits = lease->key.base != nullptr && slice_equal(lease->ns, request->op.ns) &&
+               (last.base == nullptr || slice_compare(lease->key, last) > 0);
         last = lease->key;
     }
     return fits;

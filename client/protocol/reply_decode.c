@@ -142,7 +142,7 @@ enum status proto_decode_reply(struct proto_decoder *decoder, struct slice bytes
                                enum proto_method method, struct proto_reply *out_reply)
 {
     msgpack_object object;
-    if (proto_unpack(decoder, bytes, PROTO_REPLY_ITEMS_MAX, &object) == NULL ||
+    if (proto_unpack(decoder, bytes, PROTO_REPLY_ITEMS_MAX, &object) == nullptr ||
         object.type != MSGPACK_OBJECT_ARRAY || object.via.array.size != 4) {
         return STATUS_MALFORMED;
     }
@@ -171,7 +171,7 @@ enum status proto_decode_changes(struct proto_decoder *decoder, struct slice byt
 {
     msgpack_object object;
     struct slice name;
-    if (proto_unpack(decoder, bytes, PROTO_REPLY_ITEMS_MAX, &object) == NULL ||
+    if (proto_unpack(decoder, bytes, PROTO_REPLY_ITEMS_MAX, &object) == nullptr ||
         object.type != MSGPACK_OBJECT_ARRAY || object.via.array.size != 3) {
         return STATUS_MALFORMED;
     }
@@ -185,7 +185,7 @@ enum status proto_decode_changes(struct proto_decoder *decoder, struct slice byt
     uint64_t id = slot_u64(&slots, CHANGES_SLOT_ID);
     struct slice resume = slot_slice(&slots, CHANGES_SLOT_RESUME);
     const msgpack_object_array *array = slot_array(&slots, CHANGES_SLOT_CHANGES);
-    if (slots.failed || id > UINT32_MAX || resume.base == NULL || array == NULL) {
+    if (slots.failed || id > UINT32_MAX || resume.base == nullptr || array == nullptr) {
         return STATUS_MALFORMED;
     }
     decoder->changes = proto_reserve(decoder->changes, &decoder->change_cap, array->size,
@@ -215,14 +215,14 @@ static enum status error_read(struct proto_decoder *decoder, const msgpack_objec
     struct slice field = slot_slice(&slots, ERROR_SLOT_FIELD);
     struct slice value = slot_slice(&slots, ERROR_SLOT_VALUE);
     struct slice rule = slot_slice(&slots, ERROR_SLOT_RULE);
-    if (slots.failed || code.base == NULL) {
+    if (slots.failed || code.base == nullptr) {
         return STATUS_MALFORMED;
     }
     reply->status = error_status(code, name);
     /* For a status that this client does not know, the node's message serves as the detail. */
     bool known = slice_equal(name, slice_text(status_name(reply->status)));
-    reply->detail = known || detail.base != NULL ? detail : message;
-    if (field.base != NULL) {
+    reply->detail = known || detail.base != nullptr ? detail : message;
+    if (field.base != nullptr) {
         copy_text(decoder->field, PROTO_FIELD_LEN_MAX, field);
         copy_text(decoder->rule, PROTO_RULE_LEN_MAX, rule);
         copy_text(reply->violation.value, VIOLATION_VALUE_LEN_MAX - 1, value);
@@ -289,14 +289,14 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
     const msgpack_object_array *rows = slot_array(&slots, rows_slot);
     for (int i = REPLY_SLOT_OUTCOMES; i < REPLY_SLOT_NAMES; i++) {
         bool needed = proto_reply_requires(reply->method, (enum reply_slot)i);
-        slots.failed = slots.failed || (needed && slots.values[i] == NULL);
+        slots.failed = slots.failed || (needed && slots.values[i] == nullptr);
     }
     if (slots.failed || place > UINT32_MAX) {
         return false;
     }
     reply->position.place = (uint32_t)place;
     const msgpack_object *fields = slots.values[REPLY_SLOT_FIELDS];
-    if (fields != NULL) {
+    if (fields != nullptr) {
         if (fields->type != MSGPACK_OBJECT_MAP) {
             return false;
         }
@@ -308,11 +308,11 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
             return false;
         }
     }
-    return (outcomes == NULL || outcomes_read(decoder, outcomes, reply)) &&
-           (departures == NULL || departures_read(decoder, departures, reply)) &&
-           (leases == NULL || leases_read(decoder, leases, reply)) &&
-           (rows == NULL || rows_read(decoder, rows, reply)) &&
-           (slots.values[REPLY_SLOT_NOTES] == NULL || proto_why_read(decoder, object, reply)) &&
+    return (outcomes == nullptr || outcomes_read(decoder, outcomes, reply)) &&
+           (departures == nullptr || departures_read(decoder, departures, reply)) &&
+           (leases == nullptr || leases_read(decoder, leases, reply)) &&
+           (rows == nullptr || rows_read(decoder, rows, reply)) &&
+           (slots.values[REPLY_SLOT_NOTES] == nullptr || proto_why_read(decoder, object, reply)) &&
            (shape != PROTO_SHAPE_DESCRIPTION || proto_description_read(decoder, object, reply));
 }
 
@@ -347,7 +347,7 @@ static bool outcome_read(const msgpack_object *object, const struct proto_reply 
     uint64_t ms_left = leased ? slot_u64(&slots, OUTCOME_SLOT_MS_LEFT) : 0;
     outcome->held_before = slot_bool(&slots, OUTCOME_SLOT_HELD_BEFORE);
     outcome->grace_ms_left = slot_u64_or(&slots, OUTCOME_SLOT_GRACE_MS_LEFT, 0);
-    if (slots.values[OUTCOME_SLOT_LIMIT] != NULL) {
+    if (slots.values[OUTCOME_SLOT_LIMIT] != nullptr) {
         known = limit_kind_of(slot_slice(&slots, OUTCOME_SLOT_LIMIT), &outcome->limit) && known;
     }
     if (!known || slots.failed || place > UINT32_MAX) {
@@ -362,7 +362,7 @@ static bool outcome_read(const msgpack_object *object, const struct proto_reply 
         return false;
     }
     const msgpack_object *holder = slots.values[OUTCOME_SLOT_HOLDER];
-    return holder == NULL || holder_read(holder, &outcome->holder);
+    return holder == nullptr || holder_read(holder, &outcome->holder);
 }
 
 static bool holder_read(const msgpack_object *object, struct holder *holder)
@@ -372,7 +372,7 @@ static bool holder_read(const msgpack_object *object, struct holder *holder)
     bool known = lease_state_of(slot_slice(&slots, HOLDER_SLOT_STATE), &holder->state);
     holder->token = slot_u64(&slots, HOLDER_SLOT_TOKEN);
     holder->ms_left = slot_u64(&slots, HOLDER_SLOT_MS_LEFT);
-    return known && !slots.failed && holder->owner.base != NULL;
+    return known && !slots.failed && holder->owner.base != nullptr;
 }
 
 static bool blocked_read(const msgpack_object *object, struct blocked *blocked)
@@ -382,7 +382,7 @@ static bool blocked_read(const msgpack_object *object, struct blocked *blocked)
     blocked->used = slot_u64(&slots, BLOCKED_SLOT_USED);
     blocked->limit = slot_u64(&slots, BLOCKED_SLOT_LIMIT);
     blocked->waiting = slot_u64(&slots, BLOCKED_SLOT_WAITING);
-    return !slots.failed && blocked->key.base != NULL;
+    return !slots.failed && blocked->key.base != nullptr;
 }
 
 static bool departures_read(struct proto_decoder *decoder, const msgpack_object_array *array,
@@ -396,7 +396,7 @@ static bool departures_read(struct proto_decoder *decoder, const msgpack_object_
         departure->key = slot_slice(&slots, DEPARTURE_SLOT_KEY);
         departure->token = slot_u64(&slots, DEPARTURE_SLOT_TOKEN);
         bool known = end_reason_of(slot_slice(&slots, DEPARTURE_SLOT_REASON), &departure->reason);
-        if (!known || slots.failed || departure->key.base == NULL) {
+        if (!known || slots.failed || departure->key.base == nullptr) {
             return false;
         }
     }
@@ -435,8 +435,8 @@ static bool lease_read(const msgpack_object *object, uint64_t clock_ms, struct l
     lease->since_ms = slot_u64(&slots, LEASE_SLOT_SINCE_MS);
     lease->meta = slot_slice(&slots, LEASE_SLOT_META);
     lease->identity = slot_slice(&slots, LEASE_SLOT_IDENTITY);
-    return known && !slots.failed && lease->ns.base != NULL && lease->key.base != NULL &&
-           lease->owner.base != NULL && add_u64(clock_ms, ms_left, &lease->expiry_ms);
+    return known && !slots.failed && lease->ns.base != nullptr && lease->key.base != nullptr &&
+           lease->owner.base != nullptr && add_u64(clock_ms, ms_left, &lease->expiry_ms);
 }
 
 /* Decodes an array of maps of equal size into reply->fields, row after row. Returns false if it is
@@ -509,5 +509,5 @@ static bool change_read(const msgpack_object *object, struct change *change)
     return known && !slots.failed && change->position.index >= 1 && place <= UINT32_MAX &&
            change->ns.len >= 1 && change->ns.len <= NAMESPACE_LEN_MAX && change->key.len >= 1 &&
            change->key.len <= KEY_LEN_MAX && change->owner.len <= OWNER_LEN_MAX &&
-           change->owner.base != NULL && change->previous_owner.len <= OWNER_LEN_MAX;
+           change->owner.base != nullptr && change->previous_owner.len <= OWNER_LEN_MAX;
 }

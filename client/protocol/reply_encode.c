@@ -148,11 +148,11 @@ static void pack_error(struct proto_map *error, const struct proto_reply *reply)
     if (reply->status == STATUS_OVERTAKEN) {
         proto_map_u64(error, "index", reply->position.index);
     }
-    if (reply->violation.field != NULL) {
+    if (reply->violation.field != nullptr) {
         proto_map_text(error, "field", slice_text(reply->violation.field));
         proto_map_text(error, "value", slice_text(reply->violation.value));
         proto_map_text(error, "rule",
-                       slice_text(reply->violation.rule == NULL ? "" : reply->violation.rule));
+                       slice_text(reply->violation.rule == nullptr ? "" : reply->violation.rule));
     }
 }
 
@@ -207,7 +207,7 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
         proto_map_name(map, "data");
         proto_pack_bytes(packer, reply->data);
     }
-    if (reply->why != NULL) {
+    if (reply->why != nullptr) {
         proto_map_why(map, reply);
     }
 }
@@ -262,7 +262,7 @@ static void pack_outcome(struct buf *out, msgpack_packer *packer, const struct p
 
 static void pack_holder(struct proto_map *outcome, const struct holder *holder)
 {
-    if (holder->owner.base == NULL) {
+    if (holder->owner.base == nullptr) {
         return;
     }
     proto_map_name(outcome, "holder");
@@ -318,7 +318,7 @@ static void pack_sets(struct proto_map *map, const struct proto_reply *reply)
 static void pack_lease(struct buf *out, msgpack_packer *packer, const struct lease_view *lease,
                        uint64_t clock_ms)
 {
-    if (lease->key.base == NULL) {
+    if (lease->key.base == nullptr) {
         (void)msgpack_pack_nil(packer);
         return;
     }

@@ -21,7 +21,7 @@ struct slots {
 static inline struct slots slots_of(const msgpack_object *object, const char *const *names,
                                     size_t count)
 {
-    struct slots slots = {.failed = object == NULL || object->type != MSGPACK_OBJECT_MAP};
+    struct slots slots = {.failed = object == nullptr || object->type != MSGPACK_OBJECT_MAP};
     size_t next = 0;
     for (uint32_t i = 0; !slots.failed && i < object->via.map.size; i++) {
         struct slice name;
@@ -35,7 +35,7 @@ static inline struct slots slots_of(const msgpack_object *object, const char *co
                 !slice_equal(name, slice_text(names[slot]))) {
                 continue;
             }
-            slots.failed = slots.values[slot] != NULL;
+            slots.failed = slots.values[slot] != nullptr;
             slots.values[slot] = &object->via.map.ptr[i].val;
             next = slot + 1;
             break;
@@ -47,7 +47,7 @@ static inline struct slots slots_of(const msgpack_object *object, const char *co
 static inline uint64_t slot_u64(struct slots *slots, size_t slot)
 {
     const msgpack_object *object = slots->values[slot];
-    if (object == NULL || object->type != MSGPACK_OBJECT_POSITIVE_INTEGER) {
+    if (object == nullptr || object->type != MSGPACK_OBJECT_POSITIVE_INTEGER) {
         slots->failed = true;
         return 0;
     }
@@ -56,14 +56,14 @@ static inline uint64_t slot_u64(struct slots *slots, size_t slot)
 
 static inline uint64_t slot_u64_or(struct slots *slots, size_t slot, uint64_t absent)
 {
-    return slots->values[slot] == NULL ? absent : slot_u64(slots, slot);
+    return slots->values[slot] == nullptr ? absent : slot_u64(slots, slot);
 }
 
 /* Returns the boolean in `slot`, or false if it is missing. */
 static inline bool slot_bool(struct slots *slots, size_t slot)
 {
     const msgpack_object *object = slots->values[slot];
-    if (object == NULL) {
+    if (object == nullptr) {
         return false;
     }
     if (object->type != MSGPACK_OBJECT_BOOLEAN) {
@@ -78,7 +78,7 @@ static inline struct slice slot_slice(struct slots *slots, size_t slot)
 {
     struct slice slice = {0};
     const msgpack_object *object = slots->values[slot];
-    if (object != NULL && !proto_slice_of(object, &slice)) {
+    if (object != nullptr && !proto_slice_of(object, &slice)) {
         slots->failed = true;
     }
     return slice;
@@ -88,11 +88,11 @@ static inline struct slice slot_slice(struct slots *slots, size_t slot)
 static inline const msgpack_object_array *slot_array(struct slots *slots, size_t slot)
 {
     const msgpack_object *object = slots->values[slot];
-    if (object != NULL && object->type != MSGPACK_OBJECT_ARRAY) {
+    if (object != nullptr && object->type != MSGPACK_OBJECT_ARRAY) {
         slots->failed = true;
-        return NULL;
+        return nullptr;
     }
-    return object == NULL ? NULL : &object->via.array;
+    return object == nullptr ? nullptr : &object->via.array;
 }
 
 #endif

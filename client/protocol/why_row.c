@@ -106,7 +106,7 @@ bool proto_why_read(struct proto_decoder *decoder, const msgpack_object *object,
     reply->why = decoder->why;
     for (enum why_list list = 0; list < WHY_LIST_COUNT; list++) {
         const msgpack_object_array *array = slot_array(&slots, list);
-        for (uint32_t i = 0; array != NULL && i < array->size; i++) {
+        for (uint32_t i = 0; array != nullptr && i < array->size; i++) {
             if (reply->why_count == WHY_ROWS_MAX ||
                 !row_read(&array->ptr[i], &decoder->why[reply->why_count])) {
                 return false;

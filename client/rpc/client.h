@@ -62,7 +62,7 @@ void client_init_view(struct tenure_client *view, struct tenure_client *client);
  * that it was made from. Otherwise returns `client`. */
 static inline struct tenure_client *client_root(struct tenure_client *client)
 {
-    return client->parent != NULL ? client->parent : client;
+    return client->parent != nullptr ? client->parent : client;
 }
 
 /* Stores a call's timeout in *out_ms: `given_ms`, or the client's default if that is 0. Returns

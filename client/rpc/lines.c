@@ -88,12 +88,12 @@ void line_leave(void *ctx)
     if (place->turn_fd >= 0) {
         (void)close(place->turn_fd);
     }
-    (void)pthread_setcancelstate(cancel_state, NULL);
+    (void)pthread_setcancelstate(cancel_state, nullptr);
 }
 
 void lines_destroy(struct lines *lines)
 {
-    while (lines != NULL) {
+    while (lines != nullptr) {
         struct lines *inherited = lines->inherited;
         free(lines);
         lines = inherited;
@@ -105,7 +105,7 @@ static struct lines *lines_of(struct tenure_client *client)
 {
     uint64_t stamp = process_stamp();
     struct lines *lines = atomic_load(&client->lines);
-    if (lines != NULL && lines->stamp == stamp) {
+    if (lines != nullptr && lines->stamp == stamp) {
         return lines;
     }
     struct lines *made = xcalloc(1, sizeof *made);
@@ -123,7 +123,7 @@ static struct line *line_get(struct lines *lines, const struct op *op)
     struct slice key = op->keys[0].key;
     uint64_t hash = hash64(hash64(0, op->ns.base, op->ns.len), key.base, key.len);
     struct tree_node *node = tree_find(&lines->by_hash, slice_from(&hash, sizeof hash));
-    if (node != NULL) {
+    if (node != nullptr) {
         return CONTAINER_OF(node, struct line, node);
     }
     struct line *line = xcalloc(1, sizeof *line);

@@ -96,7 +96,7 @@ enum tenure_error tenure_acquire(struct tenure_client *client, const struct tenu
     }
     const struct tenure_failure *failure =
         queued.unknown.error != TENURE_ERROR_NONE ? &queued.unknown : &queued.failure;
-    if (out_failure != NULL) {
+    if (out_failure != nullptr) {
         *out_failure = *failure;
     }
     return failure->error;
@@ -157,14 +157,14 @@ enum tenure_error tenure_describe(struct tenure_client *client, const struct ten
         return error;
     }
     struct buf from;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     buf_init(&from, RESUME_LEN_MAX);
-    if (call->after != NULL && !client_read_resume(call->after, &from)) {
+    if (call->after != nullptr && !client_read_resume(call->after, &from)) {
         struct violation violation;
         violation_set(&violation, "after", slice_text(call->after), PROTO_RULE_FROM);
         error = failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
     } else {
-        single.request.from = call->after != NULL ? buf_slice(&from) : (struct slice){0};
+        single.request.from = call->after != nullptr ? buf_slice(&from) : (struct slice){0};
         single.request.after = (struct slice){0};
         error = client_call(client, &single.request, timing_of(call), &reply, out_failure);
     }
@@ -195,10 +195,11 @@ void client_add_permits(struct proto_request *request, const struct tenure_permi
 {
     CHECK(count <= PERMITS_MAX);
     for (size_t i = 0; i < count; i++) {
-        room[i] = (struct permit){.key = slice_text(permits[i].key != NULL ? permits[i].key : ""),
-                                  .weight = max_u64(permits[i].weight, 1),
-                                  .limit = permits[i].limit,
-                                  .exclusive = permits[i].exclusive};
+        room[i] =
+            (struct permit){.key = slice_text(permits[i].key != nullptr ? permits[i].key : ""),
+                            .weight = max_u64(permits[i].weight, 1),
+                            .limit = permits[i].limit,
+                            .exclusive = permits[i].exclusive};
     }
     request->op.permits = room;
     request->op.permit_count = (uint32_t)count;
@@ -264,7 +265,7 @@ static bool stand_in_line(struct queued_call *queued, const struct line_place *p
     const struct tenure_call *call = &queued->ask->call;
     struct proto_request request = queued->request;
     request.wait_ms = 0;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     enum tenure_error error =
         client_call(queued->client, &request, timing_of(call), &reply, &queued->failure);
     if (error == TENURE_ERROR_UNKNOWN) {
@@ -304,7 +305,7 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
         .deadline_ms = min_u64(request.wait_ms + queued->deadline_ms, DEADLINE_MS_MAX),
         .cancel_fd = queued->ask->call.cancel_fd,
         .since_ns = queued->since_ns};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     enum tenure_error error =
         client_call(queued->client, &request, timing, &reply, &queued->failure);
     if (error != TENURE_ERROR_NONE) {
@@ -314,12 +315,12 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
         bool passes = may_pass(&queued->failure);
         /* With `stay`, and over the network, the ticket also outlives UNAVAILABLE, as from a node
          * that stops. */
-        bool stays = request.stay || queued->client->remote != NULL;
+        bool stays = request.stay || queued->client->remote != nullptr;
         queued->may_have_ticket |= error == TENURE_ERROR_UNKNOWN || (stays && passes);
         bool is_full = is_queue_full(&queued->failure);
         bool goes_on = (passes || is_full) && pause_for(queued, is_full ? FULL_MS : PAUSE_MS) &&
                        io->now(io->ctx) < queued->end_ns;
-        if (goes_on && queued->ask->on_retry != NULL) {
+        if (goes_on && queued->ask->on_retry != nullptr) {
             queued->ask->on_retry(queued->ask->ctx, &queued->failure);
         }
         return goes_on;
@@ -340,7 +341,7 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
  * waiter until the wait ends, but it renews no ticket during a wait of half the ticket's TTL. */
 static uint64_t longest_wait_ms(const struct queued_call *queued)
 {
-    bool is_remote = queued->client->remote != NULL;
+    bool is_remote = queued->client->remote != nullptr;
     return is_remote ? ticket_ttl_ms(queued->ask->call.ttl_ms) / 2 : WAIT_MS_MAX;
 }
 
@@ -348,8 +349,8 @@ static uint64_t longest_wait_ms(const struct queued_call *queued)
 static bool is_queue_full(const struct tenure_failure *failure)
 {
     return strcmp(failure->status, status_name(STATUS_LIMIT)) == 0 &&
-           (strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS_PER_KEY)) != NULL ||
-            strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS)) != NULL);
+           (strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS_PER_KEY)) != nullptr ||
+            strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS)) != nullptr);
 }
 
 /* Returns true for a failure that a waiter should sit out, such as a restart of its node. */
@@ -382,8 +383,8 @@ static void withdraw_ticket(const struct queued_call *queued)
                                      .deadline_ms = min_u64(queued->deadline_ms, WITHDRAW_MS),
                                      .items = &item,
                                      .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    if (tenure_withdraw(queued->client, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+    struct tenure_reply *reply = nullptr;
+    if (tenure_withdraw(queued->client, &call, &reply, nullptr) == TENURE_ERROR_NONE) {
         tenure_reply_free(reply);
     }
 }

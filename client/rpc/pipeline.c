@@ -70,7 +70,7 @@ static void flight_step(struct pipeline *pipeline, struct flight *flight, enum r
     }
     struct remote *remote = pipeline->client->remote;
     const struct remote_step step = {event, status, pipeline->pooled->conn, &pipeline->reply};
-    flight->action = remote != NULL
+    flight->action = remote != nullptr
                          ? remote_call_step(remote, &flight->remote, &flight->retry, &step)
                          : retry_step(&flight->retry, event, status, pipeline_now(pipeline));
     if (flight->action != RETRY_ACTION_FINISH) {
@@ -79,7 +79,8 @@ static void flight_step(struct pipeline *pipeline, struct flight *flight, enum r
     pipeline->open--;
     if (flight->retry.status != STATUS_OK) {
         pipeline->cb(pipeline->ctx, (size_t)(flight - pipeline->flights),
-                     failure_set(NULL, flight->retry.status, (struct slice){0}, NULL), NULL);
+                     failure_set(nullptr, flight->retry.status, (struct slice){0}, nullptr),
+                     nullptr);
     }
 }
 
@@ -105,7 +106,7 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
 static void encode_flight(struct pipeline *pipeline, struct flight *flight)
 {
     struct pooled_conn *pooled = pipeline->pooled;
-    if (pipeline->client->remote == NULL) {
+    if (pipeline->client->remote == nullptr) {
         pooled_conn_encode(pooled, &flight->request);
         return;
     }
@@ -120,7 +121,7 @@ static void fill_window(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
     struct pooled_conn *pooled = pipeline->pooled;
-    struct flight *last = NULL;
+    struct flight *last = nullptr;
     uint64_t now_ns = pipeline_now(pipeline);
     uint64_t deadline_ns = 0;
     buf_clear(&pooled->out);
@@ -140,7 +141,7 @@ static void fill_window(struct pipeline *pipeline)
         deadline_ns = max_u64(deadline_ns, flight->retry.deadline_ns);
         last = flight;
     }
-    if (last == NULL) {
+    if (last == nullptr) {
         return;
     }
     enum status st = buf_overflown(&pooled->out)
@@ -190,7 +191,7 @@ static void take_message(struct pipeline *pipeline, struct slice message)
                                             .request = &flight->request,
                                             .sent_ns = flight->sent_ns};
         struct tenure_reply *answer = reply_create(&source);
-        CHECK(answer != NULL);
+        CHECK(answer != nullptr);
         pipeline->cb(pipeline->ctx, idx, TENURE_ERROR_NONE, answer);
         tenure_reply_free(answer);
     }
@@ -227,7 +228,7 @@ static void review_overdue(struct pipeline *pipeline, size_t idx, uint64_t now_n
     const struct pipeline_call *call = &pipeline->calls[idx];
     struct flight *flight = &pipeline->flights[idx];
     struct remote *remote = pipeline->client->remote;
-    if (remote != NULL) {
+    if (remote != nullptr) {
         remote_note_overdue(remote, pipeline->pooled->conn);
     }
     uint64_t end_ns = flight->request.deadline_ns + CLIENT_ANSWER_GRACE_NS;
@@ -296,11 +297,11 @@ static uint64_t run_round(struct pipeline *pipeline)
     enum status st = STATUS_OK;
     /* A view's pipeline is that of a keeper, whose renewals wait for the releases in it too. */
     enum search_lane lane =
-        pipeline->client->parent != NULL ? SEARCH_LANE_RENEWAL : SEARCH_LANE_CALL;
+        pipeline->client->parent != nullptr ? SEARCH_LANE_RENEWAL : SEARCH_LANE_CALL;
     struct pooled_use use = {
         .need = {.deadline_ns = UINT64_MAX, .rank.lane = lane, .takes_idle = true}};
     struct remote *remote = pipeline->client->remote;
-    bool must_close = remote != NULL && remote_must_close(remote);
+    bool must_close = remote != nullptr && remote_must_close(remote);
     for (size_t i = 0; i < pipeline->count; i++) {
         const struct flight *flight = &pipeline->flights[i];
         if (flight->action != RETRY_ACTION_FINISH) {
@@ -357,7 +358,7 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
         flight->request.deadline_ns = deadline_ns + ms_to_ns(calls[i].overtime_ms);
         flight->action =
             retry_start(&flight->retry, deadline_ns, false, now_ns ^ flight->request.id);
-        if (client->remote != NULL) {
+        if (client->remote != nullptr) {
             remote_call_begin(client->remote, &flight->remote, &flight->request, &flight->retry);
         }
     }

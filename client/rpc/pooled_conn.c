@@ -35,7 +35,7 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
                                          const struct pooled_use *use, enum status *out_status)
 {
     const struct io *io = client->io;
-    bool fresh = use->fresh && client->remote == NULL;
+    bool fresh = use->fresh && client->remote == nullptr;
     if (pooled->conn < 0 && !fresh) {
         /* A view may have gained a connection since the call began, and opening a new one may be
          * impossible. */
@@ -62,7 +62,7 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
         return RETRY_EVENT_CONNECT_FAILED;
     }
     pooled->process = process_stamp();
-    pooled->is_new = client->remote == NULL;
+    pooled->is_new = client->remote == nullptr;
     return RETRY_EVENT_CONNECTED;
 }
 
@@ -71,7 +71,7 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
 static enum status pooled_conn_check(struct tenure_client *client, struct pooled_conn *pooled,
                                      const struct pooled_use *use)
 {
-    if (client->remote != NULL) {
+    if (client->remote != nullptr) {
         return remote_reuse(client->remote, pooled->conn, &use->need);
     }
     enum status st = client->io->receive(client->io->ctx, pooled->conn, &pooled->in, 0);
@@ -110,14 +110,14 @@ struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_
 {
     bool bulk = key_count >= POOLED_CONN_BULK_KEYS_MIN;
     struct tenure_client *root = client_root(client);
-    struct pooled_conn *pooled = bulk ? atomic_exchange(&root->idle_bulk, NULL) : NULL;
-    if (pooled == NULL && client != root) {
-        pooled = atomic_exchange(&client->dedicated, NULL);
+    struct pooled_conn *pooled = bulk ? atomic_exchange(&root->idle_bulk, nullptr) : nullptr;
+    if (pooled == nullptr && client != root) {
+        pooled = atomic_exchange(&client->dedicated, nullptr);
     }
-    for (size_t i = 0; i < CLIENT_IDLE_MAX && pooled == NULL; i++) {
-        pooled = atomic_exchange(&root->idle[i], NULL);
+    for (size_t i = 0; i < CLIENT_IDLE_MAX && pooled == nullptr; i++) {
+        pooled = atomic_exchange(&root->idle[i], nullptr);
     }
-    if (pooled == NULL) {
+    if (pooled == nullptr) {
         pooled = pooled_conn_create();
     } else if (pooled->process != process_stamp()) {
         pooled_conn_disconnect(client->io, pooled);
@@ -132,12 +132,12 @@ struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_
 void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled)
 {
     pooled_conn_trim(pooled, POOLED_CONN_BULK_LEN_MAX);
-    if (client->parent != NULL && pooled_conn_leave(&client->dedicated, pooled)) {
+    if (client->parent != nullptr && pooled_conn_leave(&client->dedicated, pooled)) {
         return;
     }
     struct tenure_client *root = client_root(client);
-    if (client->remote != NULL && pooled->conn >= 0 &&
-        remote_give(client->remote, pooled->conn, atomic_load(&root->idle[0]) == NULL)) {
+    if (client->remote != nullptr && pooled->conn >= 0 &&
+        remote_give(client->remote, pooled->conn, atomic_load(&root->idle[0]) == nullptr)) {
         pooled->conn = -1;
     }
     if (pooled->bulk && pooled_conn_leave(&root->idle_bulk, pooled)) {
@@ -154,20 +154,20 @@ void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled
 
 void pooled_conn_move(struct tenure_client *view, struct tenure_client *to)
 {
-    struct pooled_conn *pooled = atomic_exchange(&view->dedicated, NULL);
-    if (pooled != NULL && to != view->parent) {
+    struct pooled_conn *pooled = atomic_exchange(&view->dedicated, nullptr);
+    if (pooled != nullptr && to != view->parent) {
         pooled = atomic_exchange(&to->dedicated, pooled);
     }
-    if (pooled != NULL) {
+    if (pooled != nullptr) {
         pooled_conn_return(view->parent, pooled);
     }
 }
 
 void pooled_conns_clear(struct tenure_client *client)
 {
-    pooled_conn_destroy(client->io, atomic_exchange(&client->idle_bulk, NULL));
+    pooled_conn_destroy(client->io, atomic_exchange(&client->idle_bulk, nullptr));
     for (size_t i = 0; i < CLIENT_IDLE_MAX; i++) {
-        pooled_conn_destroy(client->io, atomic_exchange(&client->idle[i], NULL));
+        pooled_conn_destroy(client->io, atomic_exchange(&client->idle[i], nullptr));
     }
 }
 
@@ -185,7 +185,7 @@ static struct pooled_conn *pooled_conn_create(void)
  * it does not, or if there is none. */
 static bool pooled_conn_adopt_idle(struct tenure_client *client, struct pooled_conn *pooled)
 {
-    for (size_t i = 0; client->remote != NULL && i < CLIENT_IDLE_MAX && pooled->conn < 0; i++) {
+    for (size_t i = 0; client->remote != nullptr && i < CLIENT_IDLE_MAX && pooled->conn < 0; i++) {
         pooled_conn_adopt(client, pooled, &client_root(client)->idle[i]);
     }
     return pooled->conn >= 0;
@@ -195,8 +195,8 @@ static bool pooled_conn_adopt_idle(struct tenure_client *client, struct pooled_c
 static void pooled_conn_adopt(struct tenure_client *client, struct pooled_conn *pooled,
                               _Atomic(struct pooled_conn *) *place)
 {
-    struct pooled_conn *other = atomic_exchange(place, NULL);
-    if (other != NULL && other->process == process_stamp()) {
+    struct pooled_conn *other = atomic_exchange(place, nullptr);
+    if (other != nullptr && other->process == process_stamp()) {
         pooled->conn = other->conn;
         pooled->process = other->process;
         other->conn = -1;
@@ -218,13 +218,13 @@ static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max)
  * connected. */
 static bool pooled_conn_leave(_Atomic(struct pooled_conn *) *place, struct pooled_conn *pooled)
 {
-    struct pooled_conn *nobody = NULL;
+    struct pooled_conn *nobody = nullptr;
     return pooled->conn >= 0 && atomic_compare_exchange_strong(place, &nobody, pooled);
 }
 
 static void pooled_conn_destroy(const struct io *io, struct pooled_conn *pooled)
 {
-    if (pooled == NULL) {
+    if (pooled == nullptr) {
         return;
     }
     pooled_conn_disconnect(io, pooled);

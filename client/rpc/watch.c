@@ -85,16 +85,16 @@ enum tenure_error tenure_watch_create(struct tenure_client *client,
                                       struct tenure_failure *out_failure)
 {
     static const struct tenure_watch_options nothing;
-    const struct tenure_watch_options *given = options == NULL ? &nothing : options;
+    const struct tenure_watch_options *given = options == nullptr ? &nothing : options;
     struct violation violation = {0};
     struct buf from;
     buf_init(&from, MESSAGE_LEN_MAX);
-    if (given->key != NULL && given->prefix != NULL) {
+    if (given->key != nullptr && given->prefix != nullptr) {
         violation_set(&violation, "prefix", slice_text(given->prefix), RULE_PREFIX);
-    } else if (given->from != NULL && !client_read_resume(given->from, &from)) {
+    } else if (given->from != nullptr && !client_read_resume(given->from, &from)) {
         violation_set(&violation, "from", slice_text(given->from), RULE_FROM);
     }
-    if (violation.field != NULL) {
+    if (violation.field != nullptr) {
         buf_deinit(&from);
         return failure_set(out_failure, STATUS_INVALID, (struct slice){0}, &violation);
     }
@@ -105,16 +105,16 @@ enum tenure_error tenure_watch_create(struct tenure_client *client,
     buf_init(&watch->request, MESSAGE_LEN_MAX);
     buf_init(&watch->names, MESSAGE_LEN_MAX);
     buf_init(&watch->resume, MESSAGE_LEN_MAX);
-    const char *ns = given->ns != NULL ? given->ns : client->ns;
+    const char *ns = given->ns != nullptr ? given->ns : client->ns;
     const struct proto_request request = {
-        .op = {.ns = keep_text(&watch->ns, given->all_namespaces ? NULL : ns),
+        .op = {.ns = keep_text(&watch->ns, given->all_namespaces ? nullptr : ns),
                .owner = keep_text(&watch->owner, given->owner)},
         .prefix = keep_text(&watch->prefix, given->prefix),
         .from = buf_slice(&from),
     };
     watch_stream_init(&watch->stream, &request, keep_text(&watch->key, given->key));
     buf_deinit(&from);
-    (void)failure_set(&watch->failure, STATUS_DEADLINE, (struct slice){0}, NULL);
+    (void)failure_set(&watch->failure, STATUS_DEADLINE, (struct slice){0}, nullptr);
     begin(watch);
     *out_watch = watch;
     return TENURE_ERROR_NONE;
@@ -135,13 +135,13 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
         disconnect(watch);
         begin(watch);
     }
-    *out_change = NULL;
+    *out_change = nullptr;
     struct tenure_failure failure = {.error = TENURE_ERROR_NONE};
     do {
         if (take(watch)) {
             *out_change = &watch->change;
         }
-    } while (*out_change == NULL && act(watch, deadline_ns));
+    } while (*out_change == nullptr && act(watch, deadline_ns));
     if (watch->action == RETRY_ACTION_FINISH) {
         failure = watch->failure;
         begin(watch);
@@ -149,7 +149,7 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
                io->now(io->ctx) >= max_u64(deadline_ns, watch->shown_ns + ms_to_ns(length_ms))) {
         failure = watch->failure;
     }
-    if (out_failure != NULL) {
+    if (out_failure != nullptr) {
         *out_failure = failure;
     }
     return failure.error;
@@ -165,12 +165,12 @@ const char *tenure_watch_resume(struct tenure_watch *watch)
         buf_append(&watch->resume, hex, 2);
     }
     buf_append_u8(&watch->resume, 0);
-    return bytes.len > 0 ? (const char *)watch->resume.base : NULL;
+    return bytes.len > 0 ? (const char *)watch->resume.base : nullptr;
 }
 
 void tenure_watch_destroy(struct tenure_watch *watch)
 {
-    if (watch == NULL) {
+    if (watch == nullptr) {
         return;
     }
     disconnect(watch);
@@ -189,11 +189,11 @@ void tenure_watch_destroy(struct tenure_watch *watch)
  * NULL. */
 static struct slice keep_text(char **out_copy, const char *text)
 {
-    if (text == NULL) {
+    if (text == nullptr) {
         return (struct slice){0};
     }
     *out_copy = strdup(text);
-    CHECK(*out_copy != NULL);
+    CHECK(*out_copy != nullptr);
     return slice_text(*out_copy);
 }
 
@@ -204,10 +204,10 @@ bool client_read_resume(const char *text, struct buf *out_bytes)
         return false;
     }
     uint8_t *bytes = buf_reserve(out_bytes, len / 2);
-    if (bytes == NULL) {
+    if (bytes == nullptr) {
         return false;
     }
-    CHECK(sodium_hex2bin(bytes, len / 2, text, len, NULL, NULL, NULL) == 0);
+    CHECK(sodium_hex2bin(bytes, len / 2, text, len, nullptr, nullptr, nullptr) == 0);
     buf_commit(out_bytes, len / 2);
     return true;
 }
@@ -250,7 +250,7 @@ static bool take(struct tenure_watch *watch)
 static bool moves_on(struct tenure_watch *watch)
 {
     struct remote *remote = watch->client->remote;
-    return remote != NULL && watch->conn >= 0 &&
+    return remote != nullptr && watch->conn >= 0 &&
            remote_note_answer(remote, watch->conn, watch->stream.reply.status);
 }
 
@@ -259,7 +259,7 @@ static void show(struct tenure_watch *watch, const struct change *change)
     struct buf *names = &watch->names;
     buf_clear(names);
     CHECK(buf_reserve(names, change->ns.len + change->key.len + change->owner.len +
-                                 change->previous_owner.len + 4) != NULL);
+                                 change->previous_owner.len + 4) != nullptr);
     watch->change = (struct tenure_change){
         .kind = (enum tenure_change_kind)change->kind,
         .ns = copy_name(names, change->ns),
@@ -277,8 +277,8 @@ static void show(struct tenure_watch *watch, const struct change *change)
  * NULL if `name` is absent. */
 static const char *copy_name(struct buf *names, struct slice name)
 {
-    if (name.base == NULL) {
-        return NULL;
+    if (name.base == nullptr) {
+        return nullptr;
     }
     const char *copy = (const char *)names->base + names->len;
     buf_append(names, name.base, name.len);
@@ -353,7 +353,7 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
         probe_silent_node(watch);
     } else if (io->receive(io->ctx, watch->conn, &watch->stream.in, 0) == STATUS_NOT_CONNECTED) {
         (void)failure_set(&watch->failure, STATUS_NOT_CONNECTED, slice_text(watch->client->socket),
-                          NULL);
+                          nullptr);
         fail(watch, RETRY_EVENT_LOST, STATUS_NOT_CONNECTED);
     } else {
         watch->received_ns = io->now(io->ctx);

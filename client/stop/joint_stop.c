@@ -51,7 +51,7 @@ static uint64_t ms_until(uint64_t end_ns)
 
 static void notify(const struct joint_stop *stop, const char *what, const char *detail)
 {
-    if (stop->on_notice != NULL) {
+    if (stop->on_notice != nullptr) {
         stop->on_notice(what, detail);
     }
 }
@@ -65,7 +65,7 @@ static struct tenure_field status_field(const struct tenure_reply *status, const
             field = status->fields[i];
         }
     }
-    field.text = field.text == NULL ? "" : field.text;
+    field.text = field.text == nullptr ? "" : field.text;
     return field;
 }
 
@@ -92,7 +92,7 @@ static uint64_t claim(struct joint_stop *stop)
                                      .cancel_fd = stop->end_fd,
                                      .items = &item,
                                      .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     uint64_t began_ns = tenure_now_ns();
     enum tenure_error error = tenure_claim(stop->client, &call, &reply, &failure);
@@ -114,7 +114,7 @@ static void *announce(void *ctx)
     while (!stop->refused && joint_stop_is_active(stop) &&
            poll(&end, 1, (int)ms_until(claim(stop))) <= 0) {
     }
-    return NULL;
+    return nullptr;
 }
 
 static void start_announcer(struct joint_stop *stop)
@@ -132,7 +132,7 @@ static void end_announcer(struct joint_stop *stop)
 {
     if (stop->is_announcing) {
         (void)eventfd_write(stop->end_fd, 1);
-        (void)pthread_join(stop->announcer, NULL);
+        (void)pthread_join(stop->announcer, nullptr);
         (void)close(stop->end_fd);
         stop->is_announcing = false;
     }
@@ -165,8 +165,8 @@ void joint_stop_withdraw(struct joint_stop *stop)
     stop->barrier_ms = CALL_MS;
     if (was_announcing && !stop->refused) {
         const struct tenure_call call = {.ns = NAMESPACE, .deadline_ms = CALL_MS};
-        struct tenure_reply *reply = NULL;
-        (void)tenure_release_all(stop->client, &call, &reply, NULL);
+        struct tenure_reply *reply = nullptr;
+        (void)tenure_release_all(stop->client, &call, &reply, nullptr);
         tenure_reply_free(reply);
     }
 }
@@ -183,7 +183,7 @@ static bool has_ended_for_good(const struct tenure_failure *failure)
 static enum node_state probe_node(struct joint_stop *stop)
 {
     const struct tenure_call call = {.deadline_ms = CALL_MS, .cancel_fd = stop->cancel_fd};
-    struct tenure_reply *status = NULL;
+    struct tenure_reply *status = nullptr;
     struct tenure_failure failure;
     if (tenure_status(stop->client, &call, &status, &failure) != TENURE_ERROR_NONE) {
         return has_ended_for_good(&failure) ? NODE_STATE_NOT_NEEDED : NODE_STATE_RESTARTING;
@@ -218,8 +218,8 @@ static bool pass_barrier(struct joint_stop *stop)
     uint64_t deadline_ms = left_ms < stop->barrier_ms ? left_ms : stop->barrier_ms;
     const struct tenure_call call = {
         .ns = NAMESPACE, .deadline_ms = deadline_ms, .cancel_fd = stop->cancel_fd};
-    struct tenure_reply *reply = NULL;
-    enum tenure_error error = tenure_release_all(stop->client, &call, &reply, NULL);
+    struct tenure_reply *reply = nullptr;
+    enum tenure_error error = tenure_release_all(stop->client, &call, &reply, nullptr);
     /* The first try is short, since the other voters may leave during it and take the quorum. */
     stop->barrier_ms = WRITE_MS_MAX;
     stop->index = error == TENURE_ERROR_NONE ? reply->index : 0;
@@ -232,7 +232,7 @@ static bool is_of_another(const struct joint_stop *stop, const char *key)
 {
     const char *prefix = stop->ignored_prefix;
     return strcmp(key, tenure_client_owner(stop->client)) != 0 &&
-           (prefix == NULL || strncmp(key, prefix, strlen(prefix)) != 0);
+           (prefix == nullptr || strncmp(key, prefix, strlen(prefix)) != 0);
 }
 
 /* Returns false if the node knows of no other shutdown. It reads the node's own table, because the
@@ -244,8 +244,8 @@ static bool others_may_be_stopping(struct joint_stop *stop, bool has_quorum)
                                      .limit = LIST_LIMIT,
                                      .deadline_ms = CALL_MS,
                                      .cancel_fd = stop->cancel_fd};
-    struct tenure_reply *reply = NULL;
-    if (tenure_list(stop->client, &call, &reply, NULL) != TENURE_ERROR_NONE) {
+    struct tenure_reply *reply = nullptr;
+    if (tenure_list(stop->client, &call, &reply, nullptr) != TENURE_ERROR_NONE) {
         return true;
     }
     bool found = false;
@@ -256,7 +256,7 @@ static bool others_may_be_stopping(struct joint_stop *stop, bool has_quorum)
     tenure_reply_free(reply);
     if (found && !stop->reported) {
         stop->reported = true;
-        notify(stop, "the node stays while the commands of other nodes shut down", NULL);
+        notify(stop, "the node stays while the commands of other nodes shut down", nullptr);
     }
     return found || lags;
 }

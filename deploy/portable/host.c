@@ -31,7 +31,7 @@ void *host_dlopen(const char *file, int mode)
 {
     (void)file;
     (void)mode;
-    return NULL;
+    return nullptr;
 }
 
 /* Debian's OpenSSL would look in /usr/lib/ssl, which only Debian and Ubuntu have. */

@@ -11,21 +11,21 @@
 static inline void *xmalloc(size_t len)
 {
     void *allocated = malloc(len);
-    CHECK(allocated != NULL);
+    CHECK(allocated != nullptr);
     return allocated;
 }
 
 static inline void *xcalloc(size_t count, size_t item_len)
 {
     void *allocated = calloc(count, item_len);
-    CHECK(allocated != NULL);
+    CHECK(allocated != nullptr);
     return allocated;
 }
 
 static inline void *xrealloc(void *memory, size_t len)
 {
     void *allocated = realloc(memory, len);
-    CHECK(allocated != NULL);
+    CHECK(allocated != nullptr);
     return allocated;
 }
 

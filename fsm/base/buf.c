@@ -70,7 +70,7 @@ void buf_append_u64(struct buf *buf, uint64_t value)
 uint8_t *buf_reserve_slow(struct buf *buf, size_t len)
 {
     if (!make_room(buf, len)) {
-        return NULL;
+        return nullptr;
     }
     return buf->base + buf->len;
 }

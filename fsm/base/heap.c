@@ -35,7 +35,7 @@ bool heap_contains(const struct heap_node *node)
 
 struct heap_node *heap_min(const struct heap *heap)
 {
-    return heap->count == 0 ? NULL : heap->nodes[0];
+    return heap->count == 0 ? nullptr : heap->nodes[0];
 }
 
 void heap_insert(struct heap *heap, struct heap_node *node)

@@ -63,14 +63,14 @@ static inline void list_remove(struct list *link)
 /* First link, or NULL. */
 static inline struct list *list_first(const struct list *head)
 {
-    return list_empty(head) ? NULL : head->next;
+    return list_empty(head) ? nullptr : head->next;
 }
 
 /* Take the first link out and return it, or NULL. */
 static inline struct list *list_pop(struct list *head)
 {
     struct list *link = list_first(head);
-    if (link != NULL) {
+    if (link != nullptr) {
         list_remove(link);
     }
     return link;

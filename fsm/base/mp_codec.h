@@ -135,7 +135,7 @@ static inline void mp_write_bin(struct buf *out, struct slice bytes)
 /* Appends `bytes` as a MessagePack bin value, or nil if the slice is absent (its base is NULL). */
 static inline void mp_write_optional_bin(struct buf *out, struct slice bytes)
 {
-    if (bytes.base == NULL) {
+    if (bytes.base == nullptr) {
         mp_write_nil(out);
     } else {
         mp_write_bin(out, bytes);
@@ -253,7 +253,7 @@ static inline struct slice mp_read_bin(struct mp_reader *reader)
 
 static inline struct slice mp_read_optional_bin(struct mp_reader *reader)
 {
-    return mp_read_lead(reader, MP_LEAD_NIL) ? slice_from(NULL, 0) : mp_read_bin(reader);
+    return mp_read_lead(reader, MP_LEAD_NIL) ? slice_from(nullptr, 0) : mp_read_bin(reader);
 }
 
 static inline uint64_t mp_read_optional_u64(struct mp_reader *reader, bool *out_has)

@@ -60,7 +60,7 @@ const char *api_error_name(enum api_error error)
         return "INTERNAL";
     }
     CHECK(false);
-    return NULL;
+    return nullptr;
 }
 
 static const struct status_row *row_of(enum status status)

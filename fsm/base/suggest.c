@@ -24,7 +24,7 @@ void suggestion_consider(struct suggestion *suggestion, const char *word, const 
     if (len >= PREFIX_LEN_MIN && strncmp(typed, word, len) == 0) {
         distance = min_u64(distance, 1);
     }
-    if (distance <= allowed && (suggestion->best == NULL || distance < suggestion->distance)) {
+    if (distance <= allowed && (suggestion->best == nullptr || distance < suggestion->distance)) {
         suggestion->best = name;
         suggestion->distance = distance;
     }

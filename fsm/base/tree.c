@@ -28,7 +28,7 @@ void tree_insert(struct tree *tree, struct tree_node *node, struct slice key)
         .height = 1,
     };
     struct tree_node **link = &tree->root;
-    while (*link != NULL) {
+    while (*link != nullptr) {
         node->parent = *link;
         int order = compare(node->prefix, key, *link);
         CHECK(order != 0);
@@ -43,13 +43,13 @@ void tree_remove(struct tree *tree, struct tree_node *node)
 {
     CHECK(node->height > 0 && tree->count > 0);
     struct tree_node *start; /* the lowest node whose subtree changed */
-    if (node->left == NULL || node->right == NULL) {
-        struct tree_node *child = node->left != NULL ? node->left : node->right;
+    if (node->left == nullptr || node->right == nullptr) {
+        struct tree_node *child = node->left != nullptr ? node->left : node->right;
         start = node->parent;
         replace_child(tree, node, child);
     } else {
         struct tree_node *successor = node->right;
-        while (successor->left != NULL) {
+        while (successor->left != nullptr) {
             successor = successor->left;
         }
         start = successor->parent == node ? successor : successor->parent;
@@ -72,22 +72,22 @@ struct tree_node *tree_find(const struct tree *tree, struct slice key)
 {
     uint64_t prefix = tree_prefix(key);
     struct tree_node *node = tree->root;
-    while (node != NULL) {
+    while (node != nullptr) {
         int order = compare(prefix, key, node);
         if (order == 0) {
             return node;
         }
         node = order < 0 ? node->left : node->right;
     }
-    return NULL;
+    return nullptr;
 }
 
 struct tree_node *tree_find_from(const struct tree *tree, struct slice key)
 {
     uint64_t prefix = tree_prefix(key);
-    struct tree_node *best = NULL;
+    struct tree_node *best = nullptr;
     struct tree_node *node = tree->root;
-    while (node != NULL) {
+    while (node != nullptr) {
         __builtin_prefetch(node->left); /* the branch below is mispredicted half of the time */
         __builtin_prefetch(node->right);
         if (compare(prefix, key, node) <= 0) {
@@ -103,7 +103,7 @@ struct tree_node *tree_find_from(const struct tree *tree, struct slice key)
 struct tree_node *tree_find_after(const struct tree *tree, struct slice key)
 {
     struct tree_node *node = tree_find_from(tree, key);
-    if (node != NULL && slice_equal(tree_key(node), key)) {
+    if (node != nullptr && slice_equal(tree_key(node), key)) {
         node = tree_next(node);
     }
     return node;
@@ -112,7 +112,7 @@ struct tree_node *tree_find_after(const struct tree *tree, struct slice key)
 struct tree_node *tree_first(const struct tree *tree)
 {
     struct tree_node *node = tree->root;
-    while (node != NULL && node->left != NULL) {
+    while (node != nullptr && node->left != nullptr) {
         node = node->left;
     }
     return node;
@@ -121,14 +121,14 @@ struct tree_node *tree_first(const struct tree *tree)
 struct tree_node *tree_next(const struct tree_node *node)
 {
     CHECK(node->height > 0);
-    if (node->right != NULL) {
+    if (node->right != nullptr) {
         struct tree_node *next = node->right;
-        while (next->left != NULL) {
+        while (next->left != nullptr) {
             next = next->left;
         }
         return next;
     }
-    while (node->parent != NULL && node->parent->right == node) {
+    while (node->parent != nullptr && node->parent->right == node) {
         node = node->parent;
     }
     return node->parent;
@@ -137,11 +137,11 @@ struct tree_node *tree_next(const struct tree_node *node)
 bool tree_consistent(const struct tree *tree)
 {
     size_t count = 0;
-    const struct tree_node *before = NULL;
-    if (tree->root != NULL && tree->root->parent != NULL) {
+    const struct tree_node *before = nullptr;
+    if (tree->root != nullptr && tree->root->parent != nullptr) {
         return false;
     }
-    for (const struct tree_node *node = tree_first(tree); node != NULL; node = tree_next(node)) {
+    for (const struct tree_node *node = tree_first(tree); node != nullptr; node = tree_next(node)) {
         uint32_t left = height_of(node->left);
         uint32_t right = height_of(node->right);
         uint32_t taller = left > right ? left : right;
@@ -149,11 +149,11 @@ bool tree_consistent(const struct tree *tree)
         if (node->height != taller + 1 || taller - lower > 1) {
             return false;
         }
-        if ((node->left != NULL && node->left->parent != node) ||
-            (node->right != NULL && node->right->parent != node)) {
+        if ((node->left != nullptr && node->left->parent != node) ||
+            (node->right != nullptr && node->right->parent != node)) {
             return false;
         }
-        if (before != NULL && slice_compare(tree_key(before), tree_key(node)) >= 0) {
+        if (before != nullptr && slice_compare(tree_key(before), tree_key(node)) >= 0) {
             return false;
         }
         if (node->prefix != tree_prefix(tree_key(node)) || ++count > tree->count) {
@@ -193,7 +193,7 @@ static int compare(uint64_t prefix, struct slice key, const struct tree_node *no
 
 static uint32_t height_of(const struct tree_node *node)
 {
-    return node == NULL ? 0 : node->height;
+    return node == nullptr ? 0 : node->height;
 }
 
 static void update_height(struct tree_node *node)
@@ -208,14 +208,14 @@ static void update_height(struct tree_node *node)
 static void replace_child(struct tree *tree, struct tree_node *old, struct tree_node *new)
 {
     struct tree_node *parent = old->parent;
-    if (parent == NULL) {
+    if (parent == nullptr) {
         tree->root = new;
     } else if (parent->left == old) {
         parent->left = new;
     } else {
         parent->right = new;
     }
-    if (new != NULL) {
+    if (new != nullptr) {
         new->parent = parent;
     }
 }
@@ -226,7 +226,7 @@ static struct tree_node *rotate_left(struct tree *tree, struct tree_node *node)
     struct tree_node *up = node->right;
     replace_child(tree, node, up);
     node->right = up->left;
-    if (node->right != NULL) {
+    if (node->right != nullptr) {
         node->right->parent = node;
     }
     up->left = node;
@@ -241,7 +241,7 @@ static struct tree_node *rotate_right(struct tree *tree, struct tree_node *node)
     struct tree_node *up = node->left;
     replace_child(tree, node, up);
     node->left = up->right;
-    if (node->left != NULL) {
+    if (node->left != nullptr) {
         node->left->parent = node;
     }
     up->right = node;
@@ -253,7 +253,7 @@ static struct tree_node *rotate_right(struct tree *tree, struct tree_node *node)
 
 static void rebalance(struct tree *tree, struct tree_node *node)
 {
-    while (node != NULL) {
+    while (node != nullptr) {
         uint32_t before = node->height;
         uint32_t left = height_of(node->left);
         uint32_t right = height_of(node->right);

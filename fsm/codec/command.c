@@ -194,7 +194,7 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
     if (op->channel.opened_ms > CLOCK_MS_MAX) {
         return refuse_u64("channel_ms", op->channel.opened_ms, RULE_CHANNEL_MS, out_violation);
     }
-    if ((op->remote || op->channel.id != 0) && op->ns.base == NULL &&
+    if ((op->remote || op->channel.id != 0) && op->ns.base == nullptr &&
         op->kind != OP_KIND_CLOSE_CHANNEL) {
         return refuse_u64("channel", op->channel.id, RULE_NOT_HERE, out_violation);
     }
@@ -274,7 +274,7 @@ static enum status redis_validate(const struct op *op, struct violation *out_vio
         return refuse_field("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (op->kind == OP_KIND_SWAP && !op->keys[0].has_if_token &&
-        (op->keys[0].meta.base == NULL || op->ttl_ms == 0)) {
+        (op->keys[0].meta.base == nullptr || op->ttl_ms == 0)) {
         return refuse_u64("ttl_ms", op->ttl_ms, "a new lease needs a value and a TTL",
                           out_violation);
     }
@@ -303,7 +303,7 @@ static enum status caller_op_validate(const struct op *op, uint32_t fields,
         if (st != STATUS_OK) {
             return st;
         }
-    } else if (op->owner.base != NULL) {
+    } else if (op->owner.base != nullptr) {
         return refuse_field("owner", op->owner, RULE_NOT_HERE, out_violation);
     }
     if (op->add) {
@@ -410,13 +410,13 @@ static enum status item_validate(const struct item_shape *shape, const struct ke
     if (item->has_if_token && !shape->guard) {
         return refuse_u64("if_token", item->if_token, RULE_IF_TOKEN, out_violation);
     }
-    if (item->meta.base != NULL && !shape->attachments) {
+    if (item->meta.base != nullptr && !shape->attachments) {
         return refuse_field("meta", item->meta, RULE_META_WHERE, out_violation);
     }
     if (item->meta.len > META_LEN_MAX) {
         return refuse_field("meta", item->meta, RULE_META, out_violation);
     }
-    if (item->identity.base != NULL && !shape->attachments) {
+    if (item->identity.base != nullptr && !shape->attachments) {
         return refuse_field("identity", item->identity, RULE_META_WHERE, out_violation);
     }
     if (item->identity.len > IDENTITY_LEN_MAX) {

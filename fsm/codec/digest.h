@@ -49,8 +49,8 @@ static inline uint64_t digest_numbers(uint64_t seed, const uint64_t *numbers, si
  * slice (NULL base) hashes differently from an empty one. */
 static inline uint64_t digest_slice(uint64_t seed, struct slice slice)
 {
-    return hash64(seed ^ (slice.base == NULL ? UINT64_MAX : (uint64_t)slice.len << 32), slice.base,
-                  slice.len);
+    return hash64(seed ^ (slice.base == nullptr ? UINT64_MAX : (uint64_t)slice.len << 32),
+                  slice.base, slice.len);
 }
 
 #endif

@@ -132,7 +132,7 @@ const struct policy_record *policy_find(const struct policy *policy, enum policy
     CHECK(kind == POLICY_KIND_TOKEN || kind == POLICY_KIND_QUOTA);
     const struct policy_record probe = {.kind = kind, .subject = subject};
     const struct policy_record *found = policy_seek(policy, &probe);
-    return found != policy_end(policy) && compare_records(found, &probe) == 0 ? found : NULL;
+    return found != policy_end(policy) && compare_records(found, &probe) == 0 ? found : nullptr;
 }
 
 bool policy_rule_covers(const struct policy_record *rule, struct slice ns)

@@ -102,7 +102,7 @@ struct result_decoder *result_decoder_create(void)
 
 void result_decoder_destroy(struct result_decoder *decoder)
 {
-    if (decoder == NULL) {
+    if (decoder == nullptr) {
         return;
     }
     free(decoder->outcomes);
@@ -230,7 +230,7 @@ static uint32_t outcome_field_count(enum outcome_kind kind)
 static void encode_outcome(const struct outcome *outcome, struct buf *out)
 {
     uint8_t *start = buf_reserve(out, outcome->kind == OUTCOME_KIND_FULL ? LEN_FULL : LEN_OUTCOME);
-    if (start != NULL) {
+    if (start != nullptr) {
         buf_commit(out, (size_t)(put_outcome(start, outcome) - start));
     }
 }
@@ -273,7 +273,7 @@ static uint8_t *put_outcome(uint8_t *at, const struct outcome *outcome)
 
 static uint8_t *put_holder(uint8_t *at, const struct holder *holder)
 {
-    if (holder->owner.base == NULL) {
+    if (holder->owner.base == nullptr) {
         return mp_put_byte(at, MP_LEAD_NIL);
     }
     CHECK(holder->owner.len > 0 && holder->owner.len <= OWNER_LEN_MAX);

@@ -161,14 +161,14 @@ bool change_kind_of(struct slice word, enum change_kind *out_kind)
 
 static const char *word_of(const char *const *words, size_t count, size_t number)
 {
-    CHECK(number < count && words[number] != NULL);
+    CHECK(number < count && words[number] != nullptr);
     return words[number];
 }
 
 static bool number_of(const char *const *words, size_t count, struct slice word, size_t *out_number)
 {
-    for (size_t i = 0; i < count && word.base != NULL; i++) {
-        if (words[i] != NULL && slice_equal(word, slice_text(words[i]))) {
+    for (size_t i = 0; i < count && word.base != nullptr; i++) {
+        if (words[i] != nullptr && slice_equal(word, slice_text(words[i]))) {
             *out_number = i;
             return true;
         }

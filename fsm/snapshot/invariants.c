@@ -47,45 +47,45 @@ static const char *check_sums(const struct fsm *fsm, const struct sums *sums);
 
 const char *invariants_check(const struct fsm *fsm)
 {
-    const char *broken = NULL;
+    const char *broken = nullptr;
     uint64_t digest = 0;
     for (struct tree_node *node = tree_first(&fsm->table.namespaces);
-         broken == NULL && node != NULL; node = tree_next(node)) {
+         broken == nullptr && node != nullptr; node = tree_next(node)) {
         broken = check_lease_structures(CONTAINER_OF(node, struct lease_namespace, node), &digest);
     }
-    if (broken == NULL) {
+    if (broken == nullptr) {
         broken = invariants_check_loaded(fsm);
     }
-    return broken == NULL && digest != fsm->table.lease_digest ? "a digest is wrong" : broken;
+    return broken == nullptr && digest != fsm->table.lease_digest ? "a digest is wrong" : broken;
 }
 
 const char *invariants_check_loaded(const struct fsm *fsm)
 {
     const char *broken = check_scalars(fsm);
     struct sums sums = {0};
-    if (broken == NULL && !tree_consistent(&fsm->table.namespaces)) {
+    if (broken == nullptr && !tree_consistent(&fsm->table.namespaces)) {
         broken = "the tree of namespaces is out of order";
     }
     for (struct tree_node *node = tree_first(&fsm->table.namespaces);
-         broken == NULL && node != NULL; node = tree_next(node)) {
+         broken == nullptr && node != nullptr; node = tree_next(node)) {
         broken = check_namespace(fsm, CONTAINER_OF(node, struct lease_namespace, node), &sums);
     }
-    if (broken == NULL) {
+    if (broken == nullptr) {
         broken = check_departure_order(fsm);
     }
-    if (broken == NULL) {
+    if (broken == nullptr) {
         broken = check_marks(fsm, sums.marked);
     }
-    if (broken == NULL) {
+    if (broken == nullptr) {
         broken = check_origins(fsm);
     }
-    if (broken == NULL) {
+    if (broken == nullptr) {
         broken = check_format(fsm);
     }
-    if (broken == NULL) {
+    if (broken == nullptr) {
         broken = invariants_check_permits(fsm);
     }
-    return broken != NULL ? broken : check_sums(fsm, &sums);
+    return broken != nullptr ? broken : check_sums(fsm, &sums);
 }
 
 const char *invariants_check_step(const struct fsm *before, const struct fsm *after)
@@ -112,19 +112,19 @@ const char *invariants_check_step(const struct fsm *before, const struct fsm *af
         after->owners.forgotten_version < before->owners.forgotten_version) {
         return "something forgotten came back";
     }
-    for (const struct tree_node *at = tree_first(&before->table.namespaces); at != NULL;
+    for (const struct tree_node *at = tree_first(&before->table.namespaces); at != nullptr;
          at = tree_next(at)) {
         const struct lease_namespace *old = CONTAINER_OF_CONST(at, struct lease_namespace, node);
         const struct lease_namespace *new = namespace_find(&after->table, tree_key(at));
         struct key_order_walk walk = key_order_all(&old->leases);
-        for (const struct lease *was; new != NULL && (was = key_order_next(&walk)) != NULL;) {
+        for (const struct lease *was; new != nullptr && (was = key_order_next(&walk)) != nullptr;) {
             const struct lease *lease = lease_find(new, lease_key(was));
-            if (lease != NULL && lease->token < was->token) {
+            if (lease != nullptr && lease->token < was->token) {
                 return "a key's token went back";
             }
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_scalars(const struct fsm *fsm)
@@ -153,7 +153,7 @@ static const char *check_scalars(const struct fsm *fsm)
         !expiry_consistent(&fsm->table.floors) || !expiry_consistent(&fsm->owners.idle)) {
         return "a queue is out of order";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns true if the cutoff `before_ms` lies between clock - retention and the clock. It can be
@@ -190,22 +190,24 @@ static const char *check_namespace(const struct fsm *fsm, struct lease_namespace
     sums->marked += ns->marked;
     uint64_t own = sums->own;
     uint64_t del = sums->del;
-    const char *broken = NULL;
+    const char *broken = nullptr;
     struct key_order_walk walk = key_order_all(&ns->leases);
-    for (const struct lease *lease; broken == NULL && (lease = key_order_next(&walk)) != NULL;) {
+    for (const struct lease *lease;
+         broken == nullptr && (lease = key_order_next(&walk)) != nullptr;) {
         broken = check_lease(fsm, lease, sums);
     }
-    if (broken == NULL && (sums->own - own != ns->own_count || sums->del - del != ns->del_count)) {
+    if (broken == nullptr &&
+        (sums->own - own != ns->own_count || sums->del - del != ns->del_count)) {
         broken = "the counters of a namespace are wrong";
     }
-    for (struct tree_node *node = tree_first(&ns->tombstones); broken == NULL && node != NULL;
+    for (struct tree_node *node = tree_first(&ns->tombstones); broken == nullptr && node != nullptr;
          node = tree_next(node)) {
         const struct tombstone *tombstone = CONTAINER_OF(node, struct tombstone, node);
         broken = check_tombstone(fsm, tombstone);
         sums->tombstones++;
         sums->tombstone_digest += tombstone_digest(tombstone);
     }
-    for (struct tree_node *node = tree_first(&ns->owners); broken == NULL && node != NULL;
+    for (struct tree_node *node = tree_first(&ns->owners); broken == nullptr && node != nullptr;
          node = tree_next(node)) {
         broken = check_owner(fsm, CONTAINER_OF(node, struct owner, node), sums);
     }
@@ -225,12 +227,12 @@ static const char *check_lease(const struct fsm *fsm, const struct lease *lease,
         lease->since_ms > fsm->clock_ms || lease->written_index > fsm->index) {
         return "a lease has impossible times";
     }
-    if (tombstone_find(lease_namespace(lease), lease_key(lease)) != NULL) {
+    if (tombstone_find(lease_namespace(lease), lease_key(lease)) != nullptr) {
         return "a key has a lease and a tombstone";
     }
     sums->own += lease->state == LEASE_STATE_OWN;
     sums->del += lease->state == LEASE_STATE_DEL;
-    return NULL;
+    return nullptr;
 }
 
 /* Checks the indexes, queue and lists of the namespace's leases, and adds their digests to
@@ -247,7 +249,7 @@ static const char *check_lease_structures(const struct lease_namespace *ns, uint
         return "the queue of a namespace is out of order";
     }
     struct key_order_walk walk = key_order_all(&ns->leases);
-    for (const struct lease *lease; (lease = key_order_next(&walk)) != NULL;) {
+    for (const struct lease *lease; (lease = key_order_next(&walk)) != nullptr;) {
         if (owner_find(ns, owner_name(lease->owner)) != lease->owner ||
             lease_namespace(lease) != ns) {
             return "a lease names an owner that is not in its namespace";
@@ -265,7 +267,7 @@ static const char *check_lease_structures(const struct lease_namespace *ns, uint
         *digest += lease_digest(lease);
     }
     const char *broken = check_token_order(ns);
-    for (struct tree_node *node = tree_first(&ns->owners); broken == NULL && node != NULL;
+    for (struct tree_node *node = tree_first(&ns->owners); broken == nullptr && node != nullptr;
          node = tree_next(node)) {
         broken = check_owner_lists(CONTAINER_OF(node, struct owner, node));
     }
@@ -274,10 +276,11 @@ static const char *check_lease_structures(const struct lease_namespace *ns, uint
 
 static const char *check_owner_lists(const struct owner *owner)
 {
-    const struct list *heads[] = {&owner->own, owner->del == NULL ? NULL : &owner->del->leases};
+    const struct list *heads[] = {&owner->own,
+                                  owner->del == nullptr ? nullptr : &owner->del->leases};
     const uint64_t counts[] = {owner->own_count, owner_del_count(owner)};
     const enum lease_state states[] = {LEASE_STATE_OWN, LEASE_STATE_DEL};
-    for (size_t i = 0; i < 2 && heads[i] != NULL; i++) {
+    for (size_t i = 0; i < 2 && heads[i] != nullptr; i++) {
         uint64_t before = 0;
         uint64_t count = 0;
         for (const struct list *link = heads[i]->next; link != heads[i]; link = link->next) {
@@ -292,7 +295,7 @@ static const char *check_owner_lists(const struct owner *owner)
             return "an owner's count of leases is wrong";
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_token_order(const struct lease_namespace *ns)
@@ -306,7 +309,7 @@ static const char *check_token_order(const struct lease_namespace *ns)
         }
         before = lease->token;
     }
-    return count == ns->leases.count ? NULL : "a lease is missing in the order of tokens";
+    return count == ns->leases.count ? nullptr : "a lease is missing in the order of tokens";
 }
 
 static const char *check_tombstone(const struct fsm *fsm, const struct tombstone *tombstone)
@@ -323,7 +326,7 @@ static const char *check_tombstone(const struct fsm *fsm, const struct tombstone
     case END_REASON_SETTLED:
     case END_REASON_PURGED:
     case END_REASON_RESTORED:
-        return NULL;
+        return nullptr;
     case END_REASON_TAKEN:
     case END_REASON_TEARDOWN:
         break;
@@ -369,7 +372,7 @@ static const char *check_departures(const struct owner *owner, struct sums *sums
         return "an owner's departures do not lead to its set version";
     }
     sums->departures += count;
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_departure_order(const struct fsm *fsm)
@@ -384,7 +387,7 @@ static const char *check_departure_order(const struct fsm *fsm)
         }
         before = departed->version;
     }
-    return count == fsm->owners.departure_count ? NULL : "a departure is missing";
+    return count == fsm->owners.departure_count ? nullptr : "a departure is missing";
 }
 
 static const char *check_marks(const struct fsm *fsm, uint64_t marked)
@@ -413,7 +416,7 @@ static const char *check_marks(const struct fsm *fsm, uint64_t marked)
     if (count != fsm->marks.count || digest != fsm->marks.digest) {
         return "the marks are summed up wrongly";
     }
-    return remaining == marked ? NULL : "the leases under marks are counted wrongly";
+    return remaining == marked ? nullptr : "the leases under marks are counted wrongly";
 }
 
 static uint64_t count_remaining(const struct mark *mark)
@@ -439,7 +442,7 @@ static const char *check_origins(const struct fsm *fsm)
     uint64_t digest = 0;
     uint64_t outcome_digest = 0;
     uint64_t outcomes = 0;
-    for (struct tree_node *node = tree_first(&table->origins); node != NULL;
+    for (struct tree_node *node = tree_first(&table->origins); node != nullptr;
          node = tree_next(node)) {
         const struct origin *origin = CONTAINER_OF(node, struct origin, node);
         if (origin->number == 0 || origin->number > fsm->token || origin->seen_ms > fsm->clock_ms ||
@@ -447,7 +450,7 @@ static const char *check_origins(const struct fsm *fsm)
             return "an origin's time is in the future";
         }
         const char *broken = check_outcomes(fsm, origin, &outcome_digest);
-        if (broken != NULL) {
+        if (broken != nullptr) {
             return broken;
         }
         outcomes += origin->count;
@@ -490,20 +493,21 @@ static const char *check_outcomes(const struct fsm *fsm, const struct origin *or
         results_len += outcome->result_len;
         *digest += origin_outcome_digest(origin, outcome);
     }
-    return results_len == origin->results_len ? NULL : "the outcomes of an origin are mismeasured";
+    return results_len == origin->results_len ? nullptr
+                                              : "the outcomes of an origin are mismeasured";
 }
 
 static const char *check_silence(const struct fsm *fsm)
 {
-    const struct origin *before = NULL;
+    const struct origin *before = nullptr;
     uint64_t count = 0;
     for (const struct list *link = fsm->origins.silence.next; link != &fsm->origins.silence;
          link = link->next) {
         const struct origin *origin = CONTAINER_OF_CONST(link, struct origin, silence);
-        if (before != NULL && (before->seen_index > origin->seen_index ||
-                               (before->seen_index == origin->seen_index &&
-                                before->seen_place >= origin->seen_place) ||
-                               before->seen_ms > origin->seen_ms)) {
+        if (before != nullptr && (before->seen_index > origin->seen_index ||
+                                  (before->seen_index == origin->seen_index &&
+                                   before->seen_place >= origin->seen_place) ||
+                                  before->seen_ms > origin->seen_ms)) {
             return "the origins are not in the order of their silence";
         }
         if (++count > fsm->origins.origins.count) {
@@ -511,7 +515,7 @@ static const char *check_silence(const struct fsm *fsm)
         }
         before = origin;
     }
-    return count == fsm->origins.origins.count ? NULL : "an origin is missing in the silence";
+    return count == fsm->origins.origins.count ? nullptr : "an origin is missing in the silence";
 }
 
 /* Checks that everything that the state's format version cannot express still has its initial
@@ -545,7 +549,7 @@ static const char *check_format(const struct fsm *fsm)
     if (fsm->redis_token > (fsm->format < 3 ? 0 : fsm->token)) {
         return "the Redis port's first token is impossible";
     }
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_sums(const struct fsm *fsm, const struct sums *sums)
@@ -567,5 +571,5 @@ static const char *check_sums(const struct fsm *fsm, const struct sums *sums)
         sums->departure_digest != fsm->owners.departure_digest) {
         return "a digest is wrong";
     }
-    return NULL;
+    return nullptr;
 }

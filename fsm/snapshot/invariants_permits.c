@@ -27,11 +27,11 @@ static const char *check_ticket(const struct fsm *fsm, const struct ticket *tick
 const char *invariants_check_permits(const struct fsm *fsm)
 {
     struct counts counts = {0};
-    for (const struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;
+    for (const struct tree_node *node = tree_first(&fsm->table.namespaces); node != nullptr;
          node = tree_next(node)) {
         const char *broken =
             check_namespace(fsm, CONTAINER_OF_CONST(node, struct lease_namespace, node), &counts);
-        if (broken != NULL) {
+        if (broken != nullptr) {
             return broken;
         }
     }
@@ -47,7 +47,8 @@ const char *invariants_check_permits(const struct fsm *fsm)
     if (fsm->format < 4 && counts.permits + counts.tickets > 0) {
         return "a permit or ticket is newer than the state's format";
     }
-    return list_empty(&fsm->semaphores.changed) ? NULL : "the waiters of a key were not looked at";
+    return list_empty(&fsm->semaphores.changed) ? nullptr
+                                                : "the waiters of a key were not looked at";
 }
 
 static const char *check_namespace(const struct fsm *fsm, const struct lease_namespace *ns,
@@ -56,20 +57,21 @@ static const char *check_namespace(const struct fsm *fsm, const struct lease_nam
     if (!tree_consistent(&ns->semaphores) || !tree_consistent(&ns->tickets)) {
         return "the semaphores or tickets of a namespace are out of order";
     }
-    const char *broken = NULL;
-    for (const struct tree_node *node = tree_first(&ns->semaphores); broken == NULL && node != NULL;
-         node = tree_next(node)) {
+    const char *broken = nullptr;
+    for (const struct tree_node *node = tree_first(&ns->semaphores);
+         broken == nullptr && node != nullptr; node = tree_next(node)) {
         broken = check_semaphore(CONTAINER_OF_CONST(node, struct semaphore, node), counts);
     }
-    for (const struct tree_node *node = tree_first(&ns->tickets); broken == NULL && node != NULL;
-         node = tree_next(node)) {
+    for (const struct tree_node *node = tree_first(&ns->tickets);
+         broken == nullptr && node != nullptr; node = tree_next(node)) {
         broken = check_ticket(fsm, CONTAINER_OF_CONST(node, struct ticket, node), counts);
     }
     if (ns->semaphores.count == 0) {
         return broken; /* spares a large table of plain leases one more walk when it is loaded */
     }
     struct key_order_walk walk = key_order_all(&ns->leases);
-    for (const struct lease *lease; broken == NULL && (lease = key_order_next(&walk)) != NULL;) {
+    for (const struct lease *lease;
+         broken == nullptr && (lease = key_order_next(&walk)) != nullptr;) {
         broken = check_permits(fsm, lease, counts);
     }
     return broken;
@@ -86,20 +88,20 @@ static const char *check_semaphore(const struct semaphore *semaphore, struct cou
         return "a semaphore is kept without need";
     }
     if (held.weight > PERMIT_ALL ||
-        (held.count > 0 && lease_find(semaphore->ns, semaphore_key(semaphore)) != NULL)) {
+        (held.count > 0 && lease_find(semaphore->ns, semaphore_key(semaphore)) != nullptr)) {
         return "a key that is held exclusively has another permit";
     }
     counts->holders += held.count;
     counts->places += semaphore->queue.tree.count;
     counts->sleepers += semaphore->sleepers.count;
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_permits(const struct fsm *fsm, const struct lease *lease,
                                  struct counts *counts)
 {
     const struct permit_set *set = lease_permits(lease);
-    for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+    for (uint32_t i = 0; set != nullptr && i < set->count; i++) {
         const struct held_permit *held = &set->permits[i];
         if (held->lease != lease || held->semaphore->ns != lease_namespace(lease) ||
             tally_after(&held->semaphore->holders, held->node.number - 1) != &held->node) {
@@ -112,7 +114,7 @@ static const char *check_permits(const struct fsm *fsm, const struct lease *leas
         counts->permits++;
         counts->permit_keys_len += held->semaphore->key_len;
     }
-    return NULL;
+    return nullptr;
 }
 
 static const char *check_ticket(const struct fsm *fsm, const struct ticket *ticket,
@@ -140,5 +142,5 @@ static const char *check_ticket(const struct fsm *fsm, const struct ticket *tick
     counts->ticket_places += record->place_count;
     counts->tickets_asleep += ticket_is_asleep(ticket);
     counts->ticket_digest += ticket_digest(ticket);
-    return NULL;
+    return nullptr;
 }

@@ -12,8 +12,8 @@ static bool ticket_is_valid(const struct lease_namespace *ns, const struct ticke
 void snapshot_write_permits(const struct lease *lease, struct buf *out)
 {
     const struct permit_set *set = lease_permits(lease);
-    mp_write_array(out, set == NULL ? 0 : set->count);
-    for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+    mp_write_array(out, set == nullptr ? 0 : set->count);
+    for (uint32_t i = 0; set != nullptr && i < set->count; i++) {
         struct permit permit = held_permit_request(&set->permits[i]);
         mp_write_array(out, FIELDS_OF_HELD_PERMIT);
         permit_write(&permit, out);
@@ -62,7 +62,7 @@ bool snapshot_load_permits(struct fsm *fsm, struct lease *lease, struct mp_reade
         grants[i].number = mp_read_u64_within(reader, 1, lease->token);
         grants[i].since_ms = mp_read_u64(reader);
         const struct semaphore *semaphore = semaphore_find(lease_namespace(lease), permits[i].key);
-        if (semaphore != NULL && tally_contains(&semaphore->holders, grants[i].number)) {
+        if (semaphore != nullptr && tally_contains(&semaphore->holders, grants[i].number)) {
             return false;
         }
     }
@@ -77,7 +77,7 @@ bool snapshot_load_permits(struct fsm *fsm, struct lease *lease, struct mp_reade
 
 bool snapshot_load_ticket(struct fsm *fsm, struct lease_namespace *ns, struct mp_reader *reader)
 {
-    CHECK(ns != NULL || reader->failed);
+    CHECK(ns != nullptr || reader->failed);
     struct permit permits[PERMITS_MAX];
     struct ticket_record record = {.key = mp_read_bin(reader), .permits = permits};
     record.owner = mp_read_bin(reader);
@@ -112,12 +112,12 @@ static bool ticket_is_valid(const struct lease_namespace *ns, const struct ticke
         permits_validate(record->key, record->permits, record->permit_count, &violation) !=
             STATUS_OK ||
         record->place_count > record->permit_count + 1 ||
-        ticket_table_find(ns, record->key, record->owner) != NULL) {
+        ticket_table_find(ns, record->key, record->owner) != nullptr) {
         return false;
     }
     for (uint32_t i = 0; i < record->place_count; i++) {
         const struct semaphore *semaphore = semaphore_find(ns, ticket_record_need(record, i).key);
-        if (semaphore != NULL && tally_contains(&semaphore->queue, record->number)) {
+        if (semaphore != nullptr && tally_contains(&semaphore->queue, record->number)) {
             return false;
         }
     }

@@ -123,7 +123,7 @@ static bool is_recorded(const struct channels *channels, uint64_t id)
 {
     uint8_t key[sizeof id];
     bytes_store_u64(key, id);
-    return tree_find(&channels->by_id, slice_from(key, sizeof key)) != NULL;
+    return tree_find(&channels->by_id, slice_from(key, sizeof key)) != nullptr;
 }
 
 static void record(struct channels *channels, struct client_channel channel, uint64_t closed_ms)

@@ -93,7 +93,7 @@ void expiry_reorder(struct expiry *expiry)
 
 struct expiry_node *expiry_first(const struct expiry *expiry)
 {
-    return expiry->count == 0 ? NULL : expiry->entries[0].node;
+    return expiry->count == 0 ? nullptr : expiry->entries[0].node;
 }
 
 uint64_t expiry_first_ms(const struct expiry *expiry)

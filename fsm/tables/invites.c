@@ -68,7 +68,7 @@ const struct invite *invites_find(const struct invites *invites,
 {
     bool found = false;
     unsigned place = place_of(invites, hash, &found);
-    return found ? &invites->items[place] : NULL;
+    return found ? &invites->items[place] : nullptr;
 }
 
 static void drop(struct invites *invites, unsigned place)
@@ -101,7 +101,7 @@ enum status invites_add(struct invites *invites, const uint8_t hash[INVITE_HASH_
     if (invites->count == INVITES_MAX) {
         return STATUS_LIMIT;
     }
-    if (invites->items == NULL) {
+    if (invites->items == nullptr) {
         invites->items = xcalloc(INVITES_MAX, sizeof *invites->items);
     }
     struct invite *invite = &invites->items[place];
@@ -214,9 +214,9 @@ bool invites_read_next(struct invites *invites, struct mp_reader *reader)
     uint64_t until_s = mp_read_u64(reader);
     uint32_t uses = (uint32_t)mp_read_u64_within(reader, until_s == 0 ? 0 : 1, INVITE_USES_MAX);
     uint32_t node_count = mp_read_array(reader);
-    const struct invite *last = invites->count > 0 ? &invites->items[invites->count - 1] : NULL;
+    const struct invite *last = invites->count > 0 ? &invites->items[invites->count - 1] : nullptr;
     if (reader->failed || hash.len != INVITE_HASH_LEN || node_count > uses ||
-        (last != NULL && memcmp(last->hash, hash.base, INVITE_HASH_LEN) >= 0) ||
+        (last != nullptr && memcmp(last->hash, hash.base, INVITE_HASH_LEN) >= 0) ||
         invites_add(invites, hash.base, until_s, uses) != STATUS_OK) {
         return false;
     }

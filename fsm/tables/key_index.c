@@ -66,7 +66,7 @@ void key_index_remove(struct key_index *index, struct key_index_node *node)
     CHECK(index->count > 0);
     struct key_index_node **link = &bucket_of(index, hash_of(index, node))->first;
     while (*link != node) {
-        CHECK(*link != NULL);
+        CHECK(*link != nullptr);
         link = &(*link)->next;
     }
     *link = node->next;
@@ -100,7 +100,7 @@ void key_index_fill(struct key_index *index, struct key_index_node *const *nodes
 
 struct key_index_node *key_index_chain(const struct key_index *index, uint64_t hash)
 {
-    return index->count == 0 ? NULL : bucket_of(index, hash)->first;
+    return index->count == 0 ? nullptr : bucket_of(index, hash)->first;
 }
 
 void key_index_prefetch(const struct key_index *index, uint64_t hash)
@@ -125,7 +125,8 @@ bool key_index_consistent(const struct key_index *index)
     size_t count = 0;
     for (size_t number = 0; number < index->bucket_count; number++) {
         const struct key_index_bucket *bucket = bucket_at(index, number);
-        for (const struct key_index_node *node = bucket->first; node != NULL; node = node->next) {
+        for (const struct key_index_node *node = bucket->first; node != nullptr;
+             node = node->next) {
             if (bucket_of(index, hash_of(index, node)) != bucket || ++count > index->count) {
                 return false;
             }
@@ -183,8 +184,8 @@ static void split(struct key_index *index)
     size_t mask = mask_of(index->bucket_count);
     struct key_index_bucket *bucket = bucket_at(index, number);
     struct key_index_node **link = &bucket_at(index, number & mask >> 1)->first;
-    bucket->first = NULL;
-    while (*link != NULL) {
+    bucket->first = nullptr;
+    while (*link != nullptr) {
         struct key_index_node *node = *link;
         if (((size_t)hash_of(index, node) & mask) == number) {
             *link = node->next;
@@ -198,7 +199,7 @@ static void split(struct key_index *index)
     const struct key_index_node *next = bucket_at(index, (number + 2) & mask >> 1)->first;
     const struct key_index_node *sooner = bucket_at(index, (number + 1) & mask >> 1)->first;
     prefetch_node(next);
-    prefetch_node(sooner != NULL ? sooner->next : NULL);
+    prefetch_node(sooner != nullptr ? sooner->next : nullptr);
 }
 
 /* Prefetches a node, and its key if that follows the node, as in struct lease. NULL is harmless. */
@@ -215,7 +216,7 @@ static void join(struct key_index *index)
     struct key_index_bucket *bucket = bucket_at(index, number);
     struct key_index_bucket *merged = bucket_at(index, number & mask_of(index->bucket_count) >> 1);
     struct key_index_node **link = &bucket->first;
-    while (*link != NULL) {
+    while (*link != nullptr) {
         link = &(*link)->next;
     }
     *link = merged->first;
@@ -264,7 +265,7 @@ static void resize_first(struct key_index *index, size_t from, size_t to)
 {
     struct key_index_bucket *buckets = xrealloc(index->segments[0], to * sizeof *buckets);
     for (size_t i = from; i < to; i++) {
-        buckets[i].first = NULL;
+        buckets[i].first = nullptr;
     }
     index->segments[0] = buckets;
 }

@@ -43,7 +43,7 @@ void key_order_init(struct key_order *order, key_order_key_cb key_of)
 void key_order_deinit(struct key_order *order)
 {
     struct list *link;
-    while ((link = list_pop(&order->runs)) != NULL) {
+    while ((link = list_pop(&order->runs)) != nullptr) {
         free(run_at(order, link));
     }
     key_order_init(order, order->key_of);
@@ -54,7 +54,7 @@ void key_order_insert(struct key_order *order, void *element)
     struct slice key = order->key_of(element);
     struct run *last = run_at(order, order->runs.prev);
     order->count++;
-    if (last == NULL || slice_compare(order->key_of(last->elements[last->count - 1]), key) < 0) {
+    if (last == nullptr || slice_compare(order->key_of(last->elements[last->count - 1]), key) < 0) {
         run_append(order, last, element);
         return;
     }
@@ -112,7 +112,7 @@ struct key_order_walk key_order_after(const struct key_order *order, struct slic
     struct key_order_walk from = key_order_from(order, key);
     struct key_order_walk behind = from;
     const void *first = key_order_next(&behind);
-    return first != NULL && slice_equal(order->key_of(first), key) ? behind : from;
+    return first != nullptr && slice_equal(order->key_of(first), key) ? behind : from;
 }
 
 void *key_order_next(struct key_order_walk *walk)
@@ -128,7 +128,7 @@ void *key_order_next(struct key_order_walk *walk)
         }
         return run->elements[walk->idx++];
     }
-    return NULL;
+    return nullptr;
 }
 
 bool key_order_consistent(const struct key_order *order)
@@ -139,7 +139,7 @@ bool key_order_consistent(const struct key_order *order)
     size_t count = 0;
     struct slice before = {0};
     const struct tree_node *node = tree_first(&order->bounds);
-    for (const struct run *run = run_at(order, order->runs.next); run != NULL;
+    for (const struct run *run = run_at(order, order->runs.next); run != nullptr;
          run = run_at(order, run->link.next), node = tree_next(node)) {
         if (node != &run->node || run->count == 0 || run->count > RUN_COUNT_MAX) {
             return false;
@@ -157,14 +157,14 @@ bool key_order_consistent(const struct key_order *order)
             before = key;
         }
     }
-    return node == NULL && count == order->count;
+    return node == nullptr && count == order->count;
 }
 
 /* Returns the run (block of elements) that embeds `link`, or NULL if `link` is the head of the
  * list. */
 static struct run *run_at(const struct key_order *order, struct list *link)
 {
-    return link == &order->runs ? NULL : CONTAINER_OF(link, struct run, link);
+    return link == &order->runs ? nullptr : CONTAINER_OF(link, struct run, link);
 }
 
 /* Returns the run (block of consecutive elements) in which the key belongs: the last one whose
@@ -173,7 +173,7 @@ static struct run *run_of(const struct key_order *order, struct slice key)
 {
     struct tree_node *node = tree_find_after(&order->bounds, key);
     const struct list *next =
-        node == NULL ? &order->runs : &CONTAINER_OF(node, struct run, node)->link;
+        node == nullptr ? &order->runs : &CONTAINER_OF(node, struct run, node)->link;
     CHECK(next->prev != &order->runs);
     return CONTAINER_OF(next->prev, struct run, link);
 }
@@ -227,8 +227,8 @@ static void run_destroy(struct key_order *order, struct run *run)
  * run full. */
 static void run_append(struct key_order *order, struct run *last, void *element)
 {
-    if (last == NULL) {
-        last = run_create(order, &order->runs, slice_from(NULL, 0));
+    if (last == nullptr) {
+        last = run_create(order, &order->runs, slice_from(nullptr, 0));
     } else if (last->count == RUN_COUNT_MAX) {
         last = run_create(order, &last->link, order->key_of(element));
     }
@@ -248,7 +248,7 @@ static void run_move_tail(struct run *from, size_t idx, struct run *to)
  * a run. Returns true if it did. Either may be NULL. */
 static bool runs_join(struct key_order *order, struct run *left, struct run *right)
 {
-    if (left == NULL || right == NULL ||
+    if (left == nullptr || right == nullptr ||
         (left->count > 0 && right->count > 0 && left->count + right->count > RUN_COUNT_MAX / 2)) {
         return false;
     }

@@ -21,14 +21,14 @@ void marks_init(struct marks *marks)
 void marks_deinit(struct marks *marks)
 {
     struct list *link;
-    while ((link = list_first(&marks->all)) != NULL) {
+    while ((link = list_first(&marks->all)) != nullptr) {
         mark_free(marks, CONTAINER_OF(link, struct mark, link));
     }
 }
 
 void marks_set(struct marks *marks, const struct mark_scope *scope)
 {
-    CHECK(scope->remaining > 0 && (scope->owner == NULL || scope->owner->ns == scope->ns));
+    CHECK(scope->remaining > 0 && (scope->owner == nullptr || scope->owner->ns == scope->ns));
     CHECK(list_empty(&marks->all) ||
           CONTAINER_OF(marks->all.prev, struct mark, link)->upto < scope->upto);
     struct mark *mark = xcalloc(1, sizeof *mark);
@@ -42,8 +42,8 @@ void marks_set(struct marks *marks, const struct mark_scope *scope)
     list_init(&mark->owner_link);
     list_append(&marks->all, &mark->link);
     list_append(&mark->ns->marks, &mark->namespace_link);
-    if (mark->owner != NULL) {
-        if (mark->owner->last_mark != NULL) {
+    if (mark->owner != nullptr) {
+        if (mark->owner->last_mark != nullptr) {
             list_prepend(&mark->owner->last_mark->owner_link, &mark->owner_link);
         }
         mark->owner->last_mark = mark;
@@ -59,16 +59,16 @@ void marks_set(struct marks *marks, const struct mark_scope *scope)
  * with the smaller token came first and ended it. */
 struct mark *mark_of(const struct lease *lease)
 {
-    struct mark *purge = NULL;
-    struct mark *release = NULL;
+    struct mark *purge = nullptr;
+    struct mark *release = nullptr;
     if (lease->token <= lease_namespace(lease)->purge_upto) {
         purge = first_purge_reaching(lease_namespace(lease), lease->token);
     }
     if (lease->state == LEASE_STATE_OWN && lease->token <= owner_mark_upto(lease->owner)) {
         release = first_release_reaching(lease->owner, lease->token);
     }
-    if (purge == NULL || release == NULL) {
-        return purge != NULL ? purge : release;
+    if (purge == nullptr || release == nullptr) {
+        return purge != nullptr ? purge : release;
     }
     return purge->upto < release->upto ? purge : release;
 }
@@ -86,19 +86,19 @@ void mark_lease_gone(struct marks *marks, struct mark *mark)
 const struct mark *marks_first(const struct marks *marks)
 {
     struct list *link = list_first(&marks->all);
-    return link == NULL ? NULL : CONTAINER_OF(link, struct mark, link);
+    return link == nullptr ? nullptr : CONTAINER_OF(link, struct mark, link);
 }
 
 struct lease *marks_first_lease(const struct marks *marks)
 {
     const struct mark *mark = marks_first(marks);
-    return mark == NULL ? NULL : first_lease(mark);
+    return mark == nullptr ? nullptr : first_lease(mark);
 }
 
 struct lease *namespace_first_marked(const struct lease_namespace *ns)
 {
     struct list *link = list_first(&ns->marks);
-    return link == NULL ? NULL : first_lease(CONTAINER_OF(link, struct mark, namespace_link));
+    return link == nullptr ? nullptr : first_lease(CONTAINER_OF(link, struct mark, namespace_link));
 }
 
 uint64_t namespace_last_mark_token(const struct lease_namespace *ns)
@@ -112,8 +112,8 @@ uint64_t namespace_last_mark_token(const struct lease_namespace *ns)
 uint64_t mark_digest(const struct mark *mark)
 {
     uint64_t digest = digest_slice(DIGEST_SEED_MARK, namespace_name(mark->ns));
-    digest =
-        digest_slice(digest, mark->owner == NULL ? slice_from(NULL, 0) : owner_name(mark->owner));
+    digest = digest_slice(digest, mark->owner == nullptr ? slice_from(nullptr, 0)
+                                                         : owner_name(mark->owner));
     uint64_t numbers[] = {mark->upto, mark->set_ms};
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }
@@ -123,9 +123,9 @@ uint64_t mark_digest(const struct mark *mark)
  * first. */
 static struct lease *first_lease(const struct mark *mark)
 {
-    bool purge = mark->owner == NULL;
+    bool purge = mark->owner == nullptr;
     struct list *link = list_first(purge ? &mark->ns->by_token : &mark->owner->own);
-    CHECK(link != NULL);
+    CHECK(link != nullptr);
     return purge ? CONTAINER_OF(link, struct lease, token_link)
                  : CONTAINER_OF(link, struct lease, owner_link);
 }
@@ -134,17 +134,17 @@ static struct mark *first_purge_reaching(const struct lease_namespace *ns, uint6
 {
     for (struct list *link = ns->marks.next; link != &ns->marks; link = link->next) {
         struct mark *mark = CONTAINER_OF(link, struct mark, namespace_link);
-        if (mark->upto >= token && mark->owner == NULL) {
+        if (mark->upto >= token && mark->owner == nullptr) {
             return mark;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct mark *first_release_reaching(const struct owner *owner, uint64_t token)
 {
     struct mark *mark = owner->last_mark;
-    CHECK(mark != NULL && mark->upto >= token);
+    CHECK(mark != nullptr && mark->upto >= token);
     do {
         mark = CONTAINER_OF(mark->owner_link.next, struct mark, owner_link);
     } while (mark->upto < token);
@@ -156,11 +156,11 @@ static struct mark *last_of_namespace(const struct lease_namespace *ns)
 {
     for (struct list *link = ns->marks.prev; link != &ns->marks; link = link->prev) {
         struct mark *mark = CONTAINER_OF(link, struct mark, namespace_link);
-        if (mark->owner == NULL) {
+        if (mark->owner == nullptr) {
             return mark;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Frees a mark (a pending purge or release_all). Recomputes from the remaining marks the token up
@@ -172,17 +172,17 @@ static void mark_free(struct marks *marks, struct mark *mark)
     struct owner *owner = mark->owner;
     marks->count--;
     marks->digest -= mark_digest(mark);
-    if (owner != NULL && owner->last_mark == mark) {
+    if (owner != nullptr && owner->last_mark == mark) {
         owner->last_mark = list_linked(&mark->owner_link)
                                ? CONTAINER_OF(mark->owner_link.prev, struct mark, owner_link)
-                               : NULL;
+                               : nullptr;
     }
     list_remove(&mark->link);
     list_remove(&mark->namespace_link);
     list_remove(&mark->owner_link);
     free(mark);
-    if (owner == NULL) {
+    if (owner == nullptr) {
         struct mark *last = last_of_namespace(ns);
-        ns->purge_upto = last == NULL ? 0 : last->upto;
+        ns->purge_upto = last == nullptr ? 0 : last->upto;
     }
 }

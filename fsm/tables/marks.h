@@ -60,7 +60,7 @@ void marks_set(struct marks *marks, const struct mark_scope *scope);
  * 0 if none of them awaits removal. */
 static inline uint64_t owner_mark_upto(const struct owner *owner)
 {
-    return owner->last_mark == NULL ? 0 : owner->last_mark->upto;
+    return owner->last_mark == nullptr ? 0 : owner->last_mark->upto;
 }
 
 /* Returns true if a release_all or purge has ended the lease, which then counts as absent. */

@@ -42,7 +42,7 @@ struct origin *origin_find(const struct origin_table *table, uint64_t number)
     uint8_t key[ORIGIN_KEY_LEN];
     key_encode(number, key);
     struct tree_node *node = tree_find(&table->origins, slice_from(key, sizeof key));
-    return node == NULL ? NULL : CONTAINER_OF(node, struct origin, node);
+    return node == nullptr ? nullptr : CONTAINER_OF(node, struct origin, node);
 }
 
 struct origin *origin_open(struct origin_table *table, uint64_t number, uint64_t now_ms,
@@ -95,7 +95,7 @@ void origin_forget(struct origin_table *table, struct origin *origin)
 void origin_table_forget_all(struct origin_table *table)
 {
     struct origin *origin;
-    while ((origin = origin_table_longest_silent(table)) != NULL) {
+    while ((origin = origin_table_longest_silent(table)) != nullptr) {
         origin_forget(table, origin);
     }
 }
@@ -103,7 +103,7 @@ void origin_table_forget_all(struct origin_table *table)
 struct origin *origin_table_longest_silent(const struct origin_table *table)
 {
     struct list *link = list_first(&table->silence);
-    return link == NULL ? NULL : CONTAINER_OF(link, struct origin, silence);
+    return link == nullptr ? nullptr : CONTAINER_OF(link, struct origin, silence);
 }
 
 bool origin_full(const struct origin *origin)
@@ -115,10 +115,10 @@ struct origin_outcome *origin_outcome_find(const struct origin *origin, uint64_t
 {
     size_t idx = find_place(origin, sequence);
     if (idx == origin->count) {
-        return NULL;
+        return nullptr;
     }
     struct origin_outcome *outcome = origin_outcome_at(origin, idx);
-    return outcome->sequence == sequence ? outcome : NULL;
+    return outcome->sequence == sequence ? outcome : nullptr;
 }
 
 void origin_keep(struct origin_table *table, struct origin *origin,

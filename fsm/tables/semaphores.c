@@ -19,9 +19,9 @@ void semaphores_init(struct semaphores *semaphores)
 void semaphores_free_all(struct semaphores *semaphores, struct lease_table *table,
                          struct lease_namespace *ns)
 {
-    while (ns->semaphores.root != NULL) {
+    while (ns->semaphores.root != nullptr) {
         struct semaphore *semaphore = CONTAINER_OF(ns->semaphores.root, struct semaphore, node);
-        for (struct tally_node *node; (node = tally_after(&semaphore->holders, 0)) != NULL;) {
+        for (struct tally_node *node; (node = tally_after(&semaphore->holders, 0)) != nullptr;) {
             permit_set_destroy(semaphores, lease_permits(held_permit_of(node)->lease));
         }
         CHECK(semaphore->queue.tree.count == 0);
@@ -32,14 +32,14 @@ void semaphores_free_all(struct semaphores *semaphores, struct lease_table *tabl
 struct semaphore *semaphore_find(const struct lease_namespace *ns, struct slice key)
 {
     struct tree_node *node = tree_find(&ns->semaphores, key);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct semaphore, node);
+    return node == nullptr ? nullptr : CONTAINER_OF(node, struct semaphore, node);
 }
 
 struct semaphore *semaphore_get(struct semaphores *semaphores, struct lease_namespace *ns,
                                 struct slice key)
 {
     struct semaphore *semaphore = semaphore_find(ns, key);
-    if (semaphore != NULL) {
+    if (semaphore != nullptr) {
         return semaphore;
     }
     semaphore = xcalloc(1, sizeof *semaphore + key.len);
@@ -109,7 +109,7 @@ void permits_replace(struct semaphores *semaphores, struct lease_table *table, s
     }
     struct permit_set *old = lease_permits(lease);
     lease_set_permits(table, lease, set);
-    if (old != NULL) {
+    if (old != nullptr) {
         permit_set_destroy(semaphores, old);
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -157,12 +157,12 @@ uint64_t permit_set_digest(uint64_t seed, const struct permit_set *set)
 
 const struct held_permit *permit_set_find(const struct permit_set *set, struct slice key)
 {
-    for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+    for (uint32_t i = 0; set != nullptr && i < set->count; i++) {
         if (slice_equal(semaphore_key(set->permits[i].semaphore), key)) {
             return &set->permits[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct permit held_permit_request(const struct held_permit *held)

@@ -43,7 +43,7 @@ void tally_insert(struct tally *tally, struct tally_node *node)
 void tally_remove(struct tally *tally, struct tally_node *node)
 {
     struct tree_node *lowest = node->node.parent;
-    if (node->node.left != NULL && node->node.right != NULL) {
+    if (node->node.left != nullptr && node->node.right != nullptr) {
         struct tree_node *successor = tree_next(&node->node);
         lowest = successor->parent == &node->node ? successor : successor->parent;
     }
@@ -54,7 +54,7 @@ void tally_remove(struct tally *tally, struct tally_node *node)
 void tally_set_expiry(struct tally_node *node, uint64_t expiry_ms)
 {
     node->own.expiry_ms = expiry_ms;
-    for (struct tree_node *at = &node->node; at != NULL; at = at->parent) {
+    for (struct tree_node *at = &node->node; at != nullptr; at = at->parent) {
         refresh(at);
     }
 }
@@ -67,7 +67,7 @@ struct tally_sum tally_total(const struct tally *tally)
 struct tally_sum tally_before(const struct tally *tally, uint64_t number)
 {
     struct tally_sum sum = tally_sum_empty();
-    for (struct tree_node *node = tally->tree.root; node != NULL;) {
+    for (struct tree_node *node = tally->tree.root; node != nullptr;) {
         if (element_of(node)->number < number) {
             sum = tally_sum_add(sum, tally_sum_add(subtree_of(node->left), element_of(node)->own));
             node = node->right;
@@ -92,7 +92,7 @@ struct tally_node *tally_next(const struct tally_node *node)
 bool tally_contains(const struct tally *tally, uint64_t number)
 {
     uint8_t key[sizeof number];
-    return tree_find(&tally->tree, write_key(number, key)) != NULL;
+    return tree_find(&tally->tree, write_key(number, key)) != nullptr;
 }
 
 struct tally_node *tally_first_expired(const struct tally *tally, uint64_t now_ms)
@@ -107,12 +107,13 @@ struct tally_node *tally_first_expired(const struct tally *tally, uint64_t now_m
             node = node->right;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool tally_consistent(const struct tally *tally)
 {
-    for (struct tree_node *node = tree_first(&tally->tree); node != NULL; node = tree_next(node)) {
+    for (struct tree_node *node = tree_first(&tally->tree); node != nullptr;
+         node = tree_next(node)) {
         const struct tally_node *element = element_of(node);
         struct tally_sum sum = compute_subtree(element);
         if (node->prefix != element->number || memcmp(&sum, &element->subtree, sizeof sum) != 0) {
@@ -124,12 +125,12 @@ bool tally_consistent(const struct tally *tally)
 
 static struct tally_node *element_of(struct tree_node *node)
 {
-    return node == NULL ? NULL : CONTAINER_OF(node, struct tally_node, node);
+    return node == nullptr ? nullptr : CONTAINER_OF(node, struct tally_node, node);
 }
 
 static struct tally_sum subtree_of(struct tree_node *node)
 {
-    return node == NULL ? tally_sum_empty() : element_of(node)->subtree;
+    return node == nullptr ? tally_sum_empty() : element_of(node)->subtree;
 }
 
 static struct tally_sum compute_subtree(const struct tally_node *element)
@@ -140,16 +141,17 @@ static struct tally_sum compute_subtree(const struct tally_node *element)
 
 static void refresh(struct tree_node *node)
 {
-    if (node != NULL) {
+    if (node != nullptr) {
         element_of(node)->subtree = compute_subtree(element_of(node));
     }
 }
 
 static void refresh_upwards(struct tree_node *node)
 {
-    for (const struct tree_node *done = NULL; node != NULL; done = node, node = node->parent) {
-        refresh(node->left != done ? node->left : NULL);
-        refresh(node->right != done ? node->right : NULL);
+    for (const struct tree_node *done = nullptr; node != nullptr;
+         done = node, node = node->parent) {
+        refresh(node->left != done ? node->left : nullptr);
+        refresh(node->right != done ? node->right : nullptr);
         refresh(node);
     }
 }

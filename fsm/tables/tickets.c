@@ -28,7 +28,7 @@ struct ticket *ticket_table_find(const struct lease_namespace *ns, struct slice 
 {
     uint8_t name[TICKET_NAME_LEN_MAX];
     struct tree_node *node = tree_find(&ns->tickets, write_name(key, owner, name));
-    return node == NULL ? NULL : CONTAINER_OF(node, struct ticket, node);
+    return node == nullptr ? nullptr : CONTAINER_OF(node, struct ticket, node);
 }
 
 void ticket_table_add(struct ticket_table *table, struct semaphores *semaphores,
@@ -81,7 +81,7 @@ void ticket_table_remove(struct ticket_table *table, struct semaphores *semaphor
 
 void ticket_table_clear(struct ticket_table *table, struct semaphores *semaphores)
 {
-    for (struct ticket *ticket; (ticket = ticket_table_first_due(table)) != NULL;) {
+    for (struct ticket *ticket; (ticket = ticket_table_first_due(table)) != nullptr;) {
         ticket_table_remove(table, semaphores, ticket);
     }
 }
@@ -89,7 +89,7 @@ void ticket_table_clear(struct ticket_table *table, struct semaphores *semaphore
 struct ticket *ticket_table_first_due(const struct ticket_table *table)
 {
     struct expiry_node *node = expiry_first(&table->due);
-    return node == NULL ? NULL : CONTAINER_OF(node, struct ticket, due_node);
+    return node == nullptr ? nullptr : CONTAINER_OF(node, struct ticket, due_node);
 }
 
 uint64_t ticket_digest(const struct ticket *ticket)

@@ -74,7 +74,7 @@ struct access *access_create(const struct access_config *config)
     access->policy = dispatch_policy(config->dispatch);
     access->sync = dispatch_policy_sync(config->dispatch);
     access->throttle = throttle_create(config->loop, &key);
-    access->held_timer = loop_timer_create(config->loop, on_held_timer, NULL);
+    access->held_timer = loop_timer_create(config->loop, on_held_timer, nullptr);
     list_init(&access->listeners);
     list_init(&access->logins);
     list_init(&access->held);
@@ -104,7 +104,7 @@ void access_turn(struct access *access, uint64_t now_ns)
         struct list listeners;
         list_init(&listeners);
         move_all(&access->listeners, &listeners);
-        for (struct list *link; (link = list_pop(&listeners)) != NULL;) {
+        for (struct list *link; (link = list_pop(&listeners)) != nullptr;) {
             struct access_listener *listener = CONTAINER_OF(link, struct access_listener, link);
             list_append(&access->listeners, link);
             listener->on_change(listener);
@@ -127,7 +127,7 @@ bool access_login(struct access *access, struct login *login, struct caller *cal
     login->is_learned = false;
     const struct policy_record *found =
         policy_find(access->policy, POLICY_KIND_TOKEN, slice_from(hash, sizeof hash));
-    if (found != NULL && (name.base == NULL || slice_equal(name, found->principal))) {
+    if (found != nullptr && (name.base == nullptr || slice_equal(name, found->principal))) {
         if (caller->kind == CALLER_ADMIN || caller->kind == CALLER_EPHEMERAL_ADMIN) {
             caller->kind = CALLER_LOCAL;
         }
@@ -137,10 +137,10 @@ bool access_login(struct access *access, struct login *login, struct caller *cal
         memcpy(caller->token_hash, hash, sizeof hash);
         policy_sync_note_use(access->sync, hash);
         login->status = STATUS_OK;
-        login->detail = NULL;
+        login->detail = nullptr;
         return true;
     }
-    if (found != NULL || !access_is_token(token)) {
+    if (found != nullptr || !access_is_token(token)) {
         login->status = STATUS_DENIED;
         login->detail = AUTHORIZE_DETAIL_TOKEN;
         return admit_login(access, login, caller, 't');
@@ -162,14 +162,14 @@ bool access_login_password(struct access *access, struct login *login, const str
                            bool matches)
 {
     login->status = matches ? STATUS_OK : STATUS_DENIED;
-    login->detail = matches ? NULL : "the password is wrong";
+    login->detail = matches ? nullptr : "the password is wrong";
     return admit_login(access, login, caller, 'p');
 }
 
 void access_login_cancel(struct login *login)
 {
     throttle_cancel(&login->wait);
-    if (login->link.next != NULL) {
+    if (login->link.next != nullptr) {
         list_remove(&login->link);
     }
 }
@@ -182,8 +182,8 @@ const char *access_check(struct access *access, const struct caller *caller,
     }
     const struct ruling ruling =
         authorize_request(access->policy, caller, request, role, access->config.ephemeral);
-    return ruling.barred != NULL ? ruling.barred
-                                 : record_ruling(access, caller, request->method, &ruling);
+    return ruling.barred != nullptr ? ruling.barred
+                                    : record_ruling(access, caller, request->method, &ruling);
 }
 
 const char *access_check_watch(struct access *access, const struct caller *caller, struct slice ns)
@@ -214,7 +214,7 @@ void access_hide_names(const struct access *access, const struct caller *caller,
 bool access_is_revoked(const struct access *access, const struct caller *caller)
 {
     struct slice hash = slice_from(caller->token_hash, sizeof caller->token_hash);
-    return caller->has_token && policy_find(access->policy, POLICY_KIND_TOKEN, hash) == NULL;
+    return caller->has_token && policy_find(access->policy, POLICY_KIND_TOKEN, hash) == nullptr;
 }
 
 /* A watch counts as a stale read. It shows no change that is newer than the node's policy, and is
@@ -309,7 +309,7 @@ static bool judge_unknown_token(struct access *access, struct login *login, bool
     struct dispatch_view view;
     dispatch_view(access->config.dispatch, &view);
     struct slice hash = slice_from(login->hash, sizeof login->hash);
-    login->is_learned = policy_find(access->policy, POLICY_KIND_TOKEN, hash) != NULL;
+    login->is_learned = policy_find(access->policy, POLICY_KIND_TOKEN, hash) != nullptr;
     bool is_wrong = is_verified && !login->is_learned && view.leader_id != 0 &&
                     dispatch_policy_status(access->config.dispatch, false) == STATUS_OK;
     login->status = is_wrong ? STATUS_DENIED : STATUS_NO_LEADER;
@@ -319,7 +319,7 @@ static bool judge_unknown_token(struct access *access, struct login *login, bool
 
 static void judge_logins(struct access *access, uint64_t now_ns)
 {
-    for (struct list *link; (link = list_first(&access->logins)) != NULL;) {
+    for (struct list *link; (link = list_first(&access->logins)) != nullptr;) {
         struct login *login = CONTAINER_OF(link, struct login, link);
         bool is_verified = policy_sync_verify(access->sync, login->since_ns);
         if (!is_verified && now_ns < login->since_ns + VERIFY_NS) {
@@ -383,9 +383,9 @@ static const char *record_ruling(struct access *access, const struct caller *cal
                                  enum proto_method method, const struct ruling *ruling)
 {
     bool is_noted = method == PROTO_METHOD_PURGE ||
-                    (method == PROTO_METHOD_TAKE && ruling->principal.base != NULL);
+                    (method == PROTO_METHOD_TAKE && ruling->principal.base != nullptr);
     if (ruling->kind == RULING_KIND_ALLOWED && !is_noted) {
-        return NULL;
+        return nullptr;
     }
     const char *why = ruling->kind == RULING_KIND_ALLOWED
                           ? ""
@@ -407,7 +407,7 @@ static const char *record_ruling(struct access *access, const struct caller *cal
     } else {
         log_write(access->config.log, LOG_LEVEL_DEBUG, "access_take", fields, count - 1);
     }
-    return is_denied ? why : NULL;
+    return is_denied ? why : nullptr;
 }
 
 static enum status submit_checked(struct access *access, struct dispatch_call *call,
@@ -435,7 +435,7 @@ static void release_held(struct access *access, uint64_t now_ns)
     move_all(&access->held, &calls);
     access->held_count = 0;
     uint64_t wake_ns = UINT64_MAX;
-    for (struct list *link; (link = list_pop(&calls)) != NULL;) {
+    for (struct list *link; (link = list_pop(&calls)) != nullptr;) {
         struct dispatch_call *call = CONTAINER_OF(link, struct dispatch_call, access_link);
         bool is_due = call->deadline_ns <= now_ns;
         enum status st = is_due ? STATUS_NO_LEADER : access_call_status(access, call, now_ns);
@@ -444,10 +444,10 @@ static void release_held(struct access *access, uint64_t now_ns)
             access->held_count++;
             wake_ns = min_u64(wake_ns, call->deadline_ns);
         } else if (st != STATUS_OK) {
-            fail_call(call, st, NULL);
+            fail_call(call, st, nullptr);
         } else {
             const char *why = access_check(access, call->caller, call->request, call->role);
-            st = why != NULL ? STATUS_DENIED : submit_checked(access, call, now_ns);
+            st = why != nullptr ? STATUS_DENIED : submit_checked(access, call, now_ns);
             if (st != STATUS_OK) {
                 fail_call(call, st, why);
             }
@@ -463,7 +463,7 @@ static void check_suspects(struct access *access, uint64_t now_ns)
     struct list calls;
     list_init(&calls);
     move_all(&access->suspects, &calls);
-    for (struct list *link; (link = list_pop(&calls)) != NULL;) {
+    for (struct list *link; (link = list_pop(&calls)) != nullptr;) {
         struct dispatch_call *call = CONTAINER_OF(link, struct dispatch_call, access_link);
         if (!call->is_revoked) {
             const struct ruling ruling = ruling_of(access, call);
@@ -489,14 +489,14 @@ static void fail_call(struct dispatch_call *call, enum status status, const char
         .id = call->request->id,
         .method = call->request->method,
         .status = status,
-        .detail = detail != NULL ? slice_text(detail) : (struct slice){0},
+        .detail = detail != nullptr ? slice_text(detail) : (struct slice){0},
     };
     call->on_done(call, &reply);
 }
 
 static void move_all(struct list *from, struct list *to)
 {
-    for (struct list *link; (link = list_pop(from)) != NULL;) {
+    for (struct list *link; (link = list_pop(from)) != nullptr;) {
         list_append(to, link);
     }
 }

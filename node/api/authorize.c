@@ -32,7 +32,7 @@ const char *authorize(enum caller_kind caller, const struct proto_request *reque
 {
     if ((proto_method_spec(request->method)->callers & caller) != 0 &&
         (caller != CALLER_REDIS || is_lock_request(request))) {
-        return NULL;
+        return nullptr;
     }
     if (proto_method_spec(request->method)->callers == CALLER_REDIS && caller != CALLER_REDIS) {
         return "only for the Redis port";
@@ -54,7 +54,7 @@ struct ruling authorize_request(const struct policy *policy, const struct caller
     need.role = role > need.role ? role : need.role;
     struct ruling ruling = authorize_rules(policy, caller, &need);
     ruling.barred = authorize(caller->kind, request);
-    if (ruling.barred == NULL && need.role == ACCESS_ROLE_MANAGE && is_ephemeral) {
+    if (ruling.barred == nullptr && need.role == ACCESS_ROLE_MANAGE && is_ephemeral) {
         ruling.barred = authorize(CALLER_EPHEMERAL_ADMIN, request);
     }
     return ruling;
@@ -72,7 +72,7 @@ struct ruling authorize_rules(const struct policy *policy, const struct caller *
     if (caller->kind == CALLER_ADMIN || (!is_held && policy->mode == POLICY_MODE_OFF) ||
         authorize_principals(policy, caller, has_rule, &search)) {
         search.ruling.kind = RULING_KIND_ALLOWED;
-    } else if ((caller->has_token || needs_token) && search.ruling.principal.base == NULL) {
+    } else if ((caller->has_token || needs_token) && search.ruling.principal.base == nullptr) {
         search.ruling.kind = RULING_KIND_BAD_TOKEN;
     } else if (need->role > ACCESS_ROLE_MANAGE) {
         search.ruling.kind = RULING_KIND_ALLOWED; /* the caller's kind alone decides */
@@ -92,7 +92,7 @@ const char *authorize_explain(const struct policy *policy, const struct caller *
         return DETAIL_ONLY_ADMIN; /* a purge in a cluster without rules */
     }
     char who[96];
-    if (ruling->principal.base != NULL) {
+    if (ruling->principal.base != nullptr) {
         (void)snprintf(who, sizeof who, PHRASE_PRINCIPAL "%.*s", TEXT_OF(ruling->principal));
     } else {
         (void)snprintf(who, sizeof who, "%s", caller->address);
@@ -104,7 +104,7 @@ const char *authorize_explain(const struct policy *policy, const struct caller *
         (void)snprintf(room, AUTHORIZE_DETAIL_LEN,
                        "%s has no role in that" PHRASE_NAMESPACE ", whose name %s", who,
                        violation.rule);
-    } else if (ruling->owner_prefix.base != NULL) {
+    } else if (ruling->owner_prefix.base != nullptr) {
         (void)snprintf(room, AUTHORIZE_DETAIL_LEN,
                        "%s may write in" PHRASE_NAMESPACE
                        " %.*s only as an owner that begins with \"%.*s\"",
@@ -123,7 +123,7 @@ bool authorize_principals(const struct policy *policy, const struct caller *call
     if (caller->has_token) {
         const struct policy_record *token = policy_find(
             policy, POLICY_KIND_TOKEN, slice_from(caller->token_hash, sizeof caller->token_hash));
-        return token != NULL && cb(ctx, token->principal);
+        return token != nullptr && cb(ctx, token->principal);
     }
     if (caller->kind == CALLER_REDIS || caller->kind == CALLER_HTTP) {
         return cb(ctx, slice_text(caller->kind == CALLER_REDIS ? "redis" : "http"));
@@ -142,7 +142,7 @@ static struct need need_of(const struct proto_request *request)
     if (op->destroy && need.role == ACCESS_ROLE_LOCK) {
         need.role = ACCESS_ROLE_TAKE;
     }
-    if (request->method == PROTO_METHOD_WATCH && op->ns.base == NULL) {
+    if (request->method == PROTO_METHOD_WATCH && op->ns.base == nullptr) {
         need.role = ACCESS_ROLE_ANYONE; /* its changes are filtered */
     }
     if (op->kind != 0 && !op->redis) {
@@ -162,7 +162,7 @@ static bool has_rule(void *ctx, struct slice principal)
 {
     struct rule_search *search = ctx;
     const struct need *need = &search->ruling.need;
-    if (search->ruling.principal.base == NULL) {
+    if (search->ruling.principal.base == nullptr) {
         search->ruling.principal = principal;
     }
     const struct policy_record probe = {.kind = POLICY_KIND_RULE, .principal = principal};
@@ -174,7 +174,7 @@ static bool has_rule(void *ctx, struct slice principal)
             continue;
         }
         search->ruling.principal = principal;
-        if (need->owner.base == NULL || slice_starts_with(need->owner, rule->owner_prefix)) {
+        if (need->owner.base == nullptr || slice_starts_with(need->owner, rule->owner_prefix)) {
             return true;
         }
         search->ruling.owner_prefix = rule->owner_prefix;

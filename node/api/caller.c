@@ -53,7 +53,7 @@ void caller_init(struct caller *caller, enum caller_kind kind, int fd)
         return;
     }
     (void)snprintf(caller->process.address, sizeof caller->process.address,
-                   strchr(caller->address, ':') != NULL ? "[%s]:%u" : "%s:%u", caller->address,
+                   strchr(caller->address, ':') != nullptr ? "[%s]:%u" : "%s:%u", caller->address,
                    (unsigned)ntohs(peer.v4.sin_port));
     caller_set_process(caller, slice_text(""), 0, 0, slice_text(""));
 }

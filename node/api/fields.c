@@ -44,7 +44,7 @@ void fields_add_bool(struct fields *fields, const char *name, bool value)
 void fields_add_text(struct fields *fields, const char *name, const char *text)
 {
     char *copy = strdup(text);
-    CHECK(copy != NULL);
+    CHECK(copy != nullptr);
     append(fields, name, PROTO_VALUE_KIND_TEXT)->text = slice_text(copy);
 }
 
@@ -66,17 +66,17 @@ void fields_add_id(struct fields *fields, const char *name, uint64_t id)
 const char *fields_text(const struct fields *fields, const char *name)
 {
     const struct proto_field *field = lookup(fields, name);
-    return field != NULL && field->text.base != NULL ? (const char *)field->text.base : "";
+    return field != nullptr && field->text.base != nullptr ? (const char *)field->text.base : "";
 }
 
 void fields_cut_text(struct fields *fields, const char *name, const char *part)
 {
     struct proto_field *field = lookup(fields, name);
-    if (field == NULL || field->text.base == NULL) {
+    if (field == nullptr || field->text.base == nullptr) {
         return;
     }
     char *found = strstr((const char *)field->text.base, part);
-    if (found != NULL) {
+    if (found != nullptr) {
         *found = '\0'; /* the list owns the string */
         field->text = slice_text((const char *)field->text.base);
     }
@@ -85,7 +85,7 @@ void fields_cut_text(struct fields *fields, const char *name, const char *part)
 const struct proto_field *fields_find(const struct fields *fields, const char *name)
 {
     const struct proto_field *field = lookup(fields, name);
-    CHECK(field != NULL);
+    CHECK(field != nullptr);
     return field;
 }
 
@@ -96,7 +96,7 @@ static struct proto_field *lookup(const struct fields *fields, const char *name)
             return &fields->items[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct proto_field *append(struct fields *fields, const char *name,

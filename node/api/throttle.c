@@ -40,7 +40,7 @@ struct throttle *throttle_create(struct loop *loop, const struct hash_key *key)
 
 void throttle_destroy(struct throttle *throttle)
 {
-    for (unsigned i = 0; throttle->buckets != NULL && i < THROTTLE_BUCKETS; i++) {
+    for (unsigned i = 0; throttle->buckets != nullptr && i < THROTTLE_BUCKETS; i++) {
         CHECK(list_empty(&throttle->buckets[i].waits));
     }
     loop_timer_destroy(throttle->timer);
@@ -51,7 +51,7 @@ void throttle_destroy(struct throttle *throttle)
 bool throttle_admit(struct throttle *throttle, struct slice source, struct throttle_wait *wait)
 {
     list_init(&wait->link);
-    if (throttle->buckets == NULL) {
+    if (throttle->buckets == nullptr) {
         if (!wait->fails) {
             return true;
         }
@@ -73,7 +73,7 @@ bool throttle_admit(struct throttle *throttle, struct slice source, struct throt
 
 void throttle_cancel(struct throttle_wait *wait)
 {
-    if (wait->link.next != NULL) {
+    if (wait->link.next != nullptr) {
         list_remove(&wait->link);
     }
 }
@@ -105,7 +105,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     throttle->timer_ns = UINT64_MAX;
     for (unsigned i = 0; i < THROTTLE_BUCKETS; i++) {
         struct bucket *bucket = &throttle->buckets[i];
-        for (struct list *link; (link = list_first(&bucket->waits)) != NULL;) {
+        for (struct list *link; (link = list_first(&bucket->waits)) != nullptr;) {
             struct throttle_wait *wait = CONTAINER_OF(link, struct throttle_wait, link);
             if (!take_turn(bucket, wait->fails, now_ns)) {
                 wake_for(throttle, bucket);

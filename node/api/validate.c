@@ -42,7 +42,7 @@ enum status request_validate(const struct proto_request *request, struct violati
             st = validate_settings(&request->op, out_violation);
         }
         st = st == STATUS_OK ? validate_wait(request, out_violation) : st;
-    } else if (request->method == PROTO_METHOD_WATCH || request->op.ns.base != NULL) {
+    } else if (request->method == PROTO_METHOD_WATCH || request->op.ns.base != nullptr) {
         st = validate_read(request, out_violation); /* a read of leases */
     } else if (request->method == PROTO_METHOD_CLUSTER_INIT) {
         st = validate_init(request, out_violation);
@@ -91,20 +91,20 @@ static enum status validate_read(const struct proto_request *request,
 {
     enum status st = STATUS_OK;
     struct watch_position from;
-    if (request->op.ns.base != NULL) {
+    if (request->op.ns.base != nullptr) {
         st = namespace_validate(request->op.ns, out_violation);
     }
     bool describes = request->method == PROTO_METHOD_DESCRIBE;
-    if (st == STATUS_OK && request->from.base != NULL &&
+    if (st == STATUS_OK && request->from.base != nullptr &&
         !(describes ? request->from.len == QUEUE_REPLY_RESUME_LEN
                     : watch_position_read(request->from, &from))) {
         violation_set(out_violation, "from", request->from, PROTO_RULE_FROM);
         st = STATUS_INVALID;
     }
-    if (st == STATUS_OK && request->op.owner.base != NULL) {
+    if (st == STATUS_OK && request->op.owner.base != nullptr) {
         st = owner_validate(request->op.owner, out_violation);
     }
-    if (st == STATUS_OK && request->waiter.base != NULL &&
+    if (st == STATUS_OK && request->waiter.base != nullptr &&
         owner_validate(request->waiter, out_violation) != STATUS_OK) {
         out_violation->field = "waiter";
         st = STATUS_INVALID;

@@ -151,7 +151,7 @@ static enum status validate_join(struct admission *admission, const struct frame
     join_token_hash(join->secret, joiner->hash);
     const struct fsm *fsm = replica_fsm(admission->context->replica);
     const struct invite *invite = invites_find(fsm_invites(fsm), joiner->hash);
-    joiner->invited = invite != NULL;
+    joiner->invited = invite != nullptr;
     if (joiner->invited && certificate_node_id(join->request, &joiner->node_id) != STATUS_OK) {
         *out_why = "not a valid certificate signing request";
         return STATUS_INVALID;
@@ -172,7 +172,7 @@ static enum status validate_join(struct admission *admission, const struct frame
                                 : "the leader was just elected and is not ready yet";
         return STATUS_NOT_SERVING;
     }
-    if (invite == NULL) {
+    if (invite == nullptr) {
         *out_why = "there is no such join token: it was revoked or has expired";
         return STATUS_DENIED;
     }
@@ -253,9 +253,9 @@ static void answer(const struct joiner *joiner, struct frame_join_reply *reply)
     struct buf payload;
     replica_view(admission->context->replica, &view);
     const struct peer *leader = peer_table_find(admission->peers, view.leader_id);
-    const char *address = view.leader      ? links_address(admission->context->links)
-                          : leader != NULL ? leader->address
-                                           : "";
+    const char *address = view.leader         ? links_address(admission->context->links)
+                          : leader != nullptr ? leader->address
+                                              : "";
     if (joiner->invited) {
         reply->leader_id = view.leader_id;
         reply->address = slice_text(address);
@@ -278,7 +278,7 @@ static void forget(struct joiner *joiner)
 void admission_abort(struct admission *admission)
 {
     struct list *link;
-    while ((link = list_first(&admission->joiners)) != NULL) {
+    while ((link = list_first(&admission->joiners)) != nullptr) {
         struct joiner *joiner = CONTAINER_OF(link, struct joiner, link);
         dispatch_abandon(admission->context->dispatch, &joiner->call,
                          loop_now_ns(admission->context->loop));
@@ -339,7 +339,7 @@ static void admit_reply(struct admission *admission, uint64_t peer_id, enum stat
     struct frame_admit_reply reply = {
         .status = status,
         .leader_id = view.leader_id,
-        .address = leader == NULL ? (struct slice){0} : slice_text(leader->address),
+        .address = leader == nullptr ? (struct slice){0} : slice_text(leader->address),
     };
     struct buf payload;
     buf_init(&payload, FRAME_LEN_MAX);

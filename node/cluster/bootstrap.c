@@ -87,13 +87,13 @@ enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct pro
 static enum status start_bootstrap(struct bootstrap *bootstrap, const struct proto_request *request,
                                    const char **out_detail)
 {
-    if (bootstrap->context->config.join_count > 0 || seeds_token(bootstrap->seeds) != NULL ||
+    if (bootstrap->context->config.join_count > 0 || seeds_token(bootstrap->seeds) != nullptr ||
         seeds_awaits_token(bootstrap->seeds)) {
         *out_detail = "this node was told to join a cluster (--join)";
         return STATUS_HINDERED;
     }
     const char *claimed = member_claims_why_claimed(bootstrap->claims);
-    if (claimed != NULL) {
+    if (claimed != nullptr) {
         *out_detail = claimed;
         return STATUS_HINDERED;
     }
@@ -159,9 +159,9 @@ static void answer_all(struct bootstrap *bootstrap, enum status status)
 {
     bootstrap->caller_count = 0;
     struct list *link;
-    while ((link = list_pop(&bootstrap->callers)) != NULL) {
+    while ((link = list_pop(&bootstrap->callers)) != nullptr) {
         struct init_call *waiter = CONTAINER_OF(link, struct init_call, link);
-        waiter->cb(waiter->call, status, waiter->late ? TEXT_LATE : NULL);
+        waiter->cb(waiter->call, status, waiter->late ? TEXT_LATE : nullptr);
         free(waiter);
     }
 }

@@ -119,7 +119,7 @@ struct dns *dns_create(struct context *context, struct address_book *book,
 
 void dns_destroy(struct dns *dns)
 {
-    CHECK(dns->resolver == NULL);
+    CHECK(dns->resolver == nullptr);
     free(dns);
 }
 
@@ -144,9 +144,9 @@ void dns_start(struct dns *dns)
 void dns_close(struct dns *dns)
 {
     loop_timer_destroy(dns->timer);
-    dns->timer = NULL;
+    dns->timer = nullptr;
     resolver_close(dns->resolver);
-    dns->resolver = NULL;
+    dns->resolver = nullptr;
 }
 
 bool dns_has_own_name(const struct dns *dns)
@@ -164,7 +164,7 @@ const char *dns_why_unresolved(const struct dns *dns, const char **out_name, boo
             return dns->items[idx].why;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* --- seeds */
@@ -216,7 +216,7 @@ void dns_refresh(struct dns *dns)
 
 static void wake(struct dns *dns, uint64_t at_ns)
 {
-    if (dns->timer != NULL && at_ns < dns->at_ns) {
+    if (dns->timer != nullptr && at_ns < dns->at_ns) {
         dns->at_ns = at_ns;
         loop_timer_set(dns->timer, at_ns);
     }
@@ -338,7 +338,7 @@ static void find_itself(struct dns *dns, const struct address *found, unsigned c
     bool known =
         address_parse(slice_text(links_address(dns->context->links)), &present) == STATUS_OK;
     dns->found_itself = false;
-    if (choose_own(dns, found, count, known ? &present : NULL, &chosen)) {
+    if (choose_own(dns, found, count, known ? &present : nullptr, &chosen)) {
         address_format(&chosen, text);
         dns->found_itself = move(dns, text);
     }

@@ -116,8 +116,8 @@ static bool read_record(struct context *context, const char *path, struct voter_
         memcpy(found, bytes.base, bytes.len);
     }
     buf_deinit(&bytes);
-    struct voter_record record = {.since = strtoull(found, NULL, 16),
-                                  .lent_at = strtoull(&found[NUMBER_LEN], NULL, 16)};
+    struct voter_record record = {.since = strtoull(found, nullptr, 16),
+                                  .lent_at = strtoull(&found[NUMBER_LEN], nullptr, 16)};
     char expected[FILE_LEN_MAX];
     format_record(context, record, expected);
     if (state_of(record) == RECORD_STATE_INVALID || strcmp(found, expected) != 0) {
@@ -161,7 +161,7 @@ struct atomic_file *seniority_file(const struct seniority *seniority)
  * before this node did. */
 static bool are_all_voters_senior(const struct seniority *seniority)
 {
-    if (discovery_gossip(seniority->discovery) == NULL) {
+    if (discovery_gossip(seniority->discovery) == nullptr) {
         return false;
     }
     struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
@@ -171,7 +171,7 @@ static bool are_all_voters_senior(const struct seniority *seniority)
     for (unsigned i = 0; i < view.configuration_count; i++) {
         if (configuration[i].role == ROLE_VOTER) {
             const struct swim_member *voter = swim_find(view.swim, configuration[i].id);
-            uint64_t since = voter != NULL ? voter->about.voter.since : 0;
+            uint64_t since = voter != nullptr ? voter->about.voter.since : 0;
             if (since == 0 || since >= seniority->record.since) {
                 return false;
             }

@@ -59,7 +59,7 @@ void twin_guard_destroy(struct twin_guard *twin_guard)
 bool twin_guard_check(struct twin_guard *twin_guard)
 {
     struct context *context = twin_guard->context;
-    CHECK(context->dispatch == NULL);
+    CHECK(context->dispatch == nullptr);
     struct replica_view view;
     replica_view(context->replica, &view);
     if (view.state != REPLICA_STATE_RUNNING || keyring_lacks_certificate(twin_guard->keyring)) {

@@ -48,8 +48,8 @@ void config_text_redact(char *message)
         struct slice word = slice_from(at, word_len(slice_text(at)));
         bool in_path = (at > message && at[-1] == '/') || at[word.len] == '/';
         bool prefixed =
-            memmem(at, word.len, CONFIG_TOKEN_START "1-", TOKEN_START_LEN + 2) != NULL ||
-            memmem(at, word.len, CONFIG_TOKEN_START "e1-", TOKEN_START_LEN + 3) != NULL;
+            memmem(at, word.len, CONFIG_TOKEN_START "1-", TOKEN_START_LEN + 2) != nullptr ||
+            memmem(at, word.len, CONFIG_TOKEN_START "e1-", TOKEN_START_LEN + 3) != nullptr;
         if (!looks_random(word) || (in_path && !prefixed)) {
             at += word.len > 0 ? word.len : 1;
             continue;

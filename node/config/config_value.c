@@ -25,16 +25,16 @@ struct unit {
     uint64_t factor;
 };
 
-static const char *const level_words[] = {"error", "warn", "info", "debug", NULL};
-static const char *const format_words[] = {"text", "json", NULL};
-static const char *const lease_words[] = {"notable", "off", "all", NULL};
+static const char *const level_words[] = {"error", "warn", "info", "debug", nullptr};
+static const char *const format_words[] = {"text", "json", nullptr};
+static const char *const lease_words[] = {"notable", "off", "all", nullptr};
 
 /* The units of durations and of sizes, smallest first. Printing uses the largest unit that divides
  * the value. */
 static const struct unit duration_units[] = {
-    {"ms", 1}, {"s", MS_PER_S}, {"m", 60 * MS_PER_S}, {"h", 3600 * MS_PER_S}, {NULL, 0}};
+    {"ms", 1}, {"s", MS_PER_S}, {"m", 60 * MS_PER_S}, {"h", 3600 * MS_PER_S}, {nullptr, 0}};
 static const struct unit size_units[] = {
-    {"B", 1}, {"KiB", KIB}, {"MiB", MIB}, {"GiB", 1024 * MIB}, {NULL, 0}};
+    {"B", 1}, {"KiB", KIB}, {"MiB", MIB}, {"GiB", 1024 * MIB}, {nullptr, 0}};
 
 static bool is_word(struct slice text, const char *word);
 static const char *const *words_of(const struct spec *spec);
@@ -88,7 +88,7 @@ enum status config_value_set(struct config *config, const struct spec *spec,
         }
         break;
     case KIND_WORD:
-        for (uint32_t i = 0; text && words_of(spec)[i] != NULL; i++) {
+        for (uint32_t i = 0; text && words_of(spec)[i] != nullptr; i++) {
             if (is_word(value->text, words_of(spec)[i])) {
                 *(uint32_t *)field = i;
                 done = true;
@@ -284,7 +284,7 @@ static bool parse_quantity(struct slice text, const struct unit *units, uint64_t
         return false;
     }
     struct slice name = slice_from(text.base + digits, text.len - digits);
-    for (unsigned i = 0; units[i].name != NULL; i++) {
+    for (unsigned i = 0; units[i].name != nullptr; i++) {
         if (slice_equal(name, slice_text(units[i].name))) {
             return !__builtin_mul_overflow(number, units[i].factor, out_number);
         }
@@ -403,7 +403,7 @@ static void violate(const struct spec *spec, const struct value *value, struct v
 static void print_quantity(uint64_t number, const struct unit *units, struct buf *out)
 {
     unsigned best = 0;
-    for (unsigned i = 1; number > 0 && units[i].name != NULL; i++) {
+    for (unsigned i = 1; number > 0 && units[i].name != nullptr; i++) {
         if (number % units[i].factor == 0) {
             best = i;
         }

@@ -57,7 +57,7 @@ static const struct item general_options[] = {
                        "free. Use --inspect to check the data itself."},
     {"-h, --help[=config|man]", "Print this help, a sample configuration or the manual page."},
     {"--version", "Print the version."},
-    {NULL, NULL},
+    {nullptr, nullptr},
 };
 
 static const struct item offline_options[] = {
@@ -79,7 +79,7 @@ static const struct item offline_options[] = {
     {"--keep-access-tokens", "Keep the access tokens of a restored snapshot. By default they are "
                              "dropped, since some may have been revoked since."},
     {"--json", "Print the result as JSON."},
-    {NULL, NULL},
+    {nullptr, nullptr},
 };
 
 static const char examples[] = "  # Start the first node, then bootstrap and invite on its host.\n"
@@ -95,7 +95,7 @@ static const struct item exit_codes[] = {
     {"3", "The node must not run as it is: for example, its data directory is in use or damaged, "
           "or it was removed from the cluster. Read the message before you restart it."},
     {"4", "The disk failed, or was full at startup. Fix it, then start the node again."},
-    {NULL, NULL},
+    {nullptr, nullptr},
 };
 
 static const struct item signals[] = {
@@ -103,7 +103,7 @@ static const struct item signals[] = {
                         "second signal skips the transfer."},
     {"SIGHUP", "Logged, and otherwise ignored: the configuration is read only at the start."},
     {"SIGUSR1, SIGUSR2, SIGPIPE, SIGALRM", "Ignored."},
-    {NULL, NULL},
+    {nullptr, nullptr},
 };
 
 static void write_document(const struct style *style, struct buf *out);
@@ -146,8 +146,8 @@ void help_sample_config(struct buf *out)
                   out);
     config_append(out, "#\n");
     write_wrapped(&terminal, "# ", syntax, out);
-    const struct spec *spec = NULL;
-    for (size_t i = 0; (spec = config_spec(i)) != NULL; i++) {
+    const struct spec *spec = nullptr;
+    for (size_t i = 0; (spec = config_spec(i)) != nullptr; i++) {
         config_append(out, "\n");
         write_wrapped(&terminal, "# ", spec->help, out);
         if (spec->kind == KIND_ENDPOINTS) { /* an empty list is not a valid value */
@@ -171,8 +171,8 @@ static void write_document(const struct style *style, struct buf *out)
     write_wrapped(style, style->roff ? "" : "  ", syntax, out);
     write_section(style, "GENERAL OPTIONS", general_options, out);
     write_heading(style, "NODE OPTIONS", out);
-    const struct spec *spec = NULL;
-    for (size_t i = 0; (spec = config_spec(i)) != NULL; i++) {
+    const struct spec *spec = nullptr;
+    for (size_t i = 0; (spec = config_spec(i)) != nullptr; i++) {
         write_option(style, spec, out);
     }
     write_section(style, "OFFLINE COMMANDS", offline_options, out);
@@ -204,7 +204,7 @@ static void write_option(const struct style *style, const struct spec *spec, str
         (void)snprintf(term, sizeof term, "--%s", spec->name);
         value = slice_text("off");
     }
-    for (char *at = strchr(term, '_'); at != NULL; at = strchr(at, '_')) {
+    for (char *at = strchr(term, '_'); at != nullptr; at = strchr(at, '_')) {
         *at = '-';
     }
     write_item(style, (struct item){term, spec->help}, out);
@@ -221,7 +221,7 @@ static void write_section(const struct style *style, const char *heading, const 
                           struct buf *out)
 {
     write_heading(style, heading, out);
-    for (const struct item *item = items; item->term != NULL; item++) {
+    for (const struct item *item = items; item->term != nullptr; item++) {
         write_item(style, *item, out);
     }
 }

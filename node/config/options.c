@@ -56,7 +56,7 @@ static enum status read_line(int argc, char **argv, struct config *out_config,
     struct option options[OPTIONS_MAX];
     unsigned count = 0;
     enum options_mode mode = OPTIONS_MODE_RUN;
-    const char *file = NULL;
+    const char *file = nullptr;
     for (int at = 1; at < argc;) {
         if (count == OPTIONS_MAX) {
             return refuse_flag(out_error, "command line", "too many options");
@@ -78,7 +78,7 @@ static enum status read_line(int argc, char **argv, struct config *out_config,
     struct config config;
     node_config_init(&config);
     if (mode == OPTIONS_MODE_RUN || mode == OPTIONS_MODE_CHECK) {
-        if (file != NULL && read_file(file, &config, out_error) != STATUS_OK) {
+        if (file != nullptr && read_file(file, &config, out_error) != STATUS_OK) {
             return STATUS_INVALID;
         }
         for (unsigned i = 0; i < count; i++) {
@@ -125,19 +125,19 @@ enum status options_group(const struct config *config, int64_t *out_gid,
 static bool find_group(const char *name, int64_t *out_gid)
 {
     struct group group;
-    struct group *found = NULL;
-    char *text = NULL;
+    struct group *found = nullptr;
+    char *text = nullptr;
     int error = ERANGE;
     for (size_t len = GROUP_LEN; error == ERANGE; len *= 2) {
         free(text);
         text = xmalloc(len);
         error = getgrnam_r(name, &group, text, len, &found);
     }
-    if (found != NULL) {
+    if (found != nullptr) {
         *out_gid = (int64_t)group.gr_gid;
     }
     free(text);
-    return found != NULL;
+    return found != nullptr;
 }
 
 /* Parses the option at argv[*at], which is `--name value`, `--name=value` or `--switch`, and
@@ -175,7 +175,7 @@ static enum status take_modes(const struct option *option, enum options_mode *mo
                               const char **file, struct config_error *out_error)
 {
     if (strcmp(option->name, "help") == 0) {
-        if (option->value == NULL) {
+        if (option->value == nullptr) {
             *mode = OPTIONS_MODE_HELP;
         } else if (strcmp(option->value, "man") == 0) {
             *mode = OPTIONS_MODE_MANUAL;
@@ -190,7 +190,7 @@ static enum status take_modes(const struct option *option, enum options_mode *mo
     } else if (strcmp(option->name, "check-config") == 0 && *mode == OPTIONS_MODE_RUN) {
         *mode = OPTIONS_MODE_CHECK;
     } else if (strcmp(option->name, "config") == 0) {
-        if (option->value == NULL || option->value[0] == '\0') {
+        if (option->value == nullptr || option->value[0] == '\0') {
             return refuse_flag(out_error, "--config", "needs a value");
         }
         *file = option->value;

@@ -24,11 +24,11 @@ enum status password_read(const char *path, struct password *out_password,
     uint8_t bytes[PASSWORD_FILE_LEN_MAX];
     size_t len = 0;
     const char *why = read_password_file(path, bytes, &len);
-    if (why == NULL) {
+    if (why == nullptr) {
         why = password_parse(slice_from(bytes, len), out_password);
     }
     explicit_bzero(bytes, sizeof bytes);
-    if (why != NULL) {
+    if (why != nullptr) {
         (void)snprintf(out_why, PASSWORD_WHY_LEN, "password file %.200s: %s", path, why);
         return STATUS_INVALID;
     }
@@ -42,7 +42,7 @@ const char *password_parse(struct slice file, struct password *out_password)
     struct slice line = secret.quoted;
     /* A length of 0 would turn the password off. */
     struct slice value = secret.value.len > 0 ? secret.value : line;
-    const char *why = NULL;
+    const char *why = nullptr;
     if (line.len == 0) {
         why = "the file is empty";
     } else if (line.len > PASSWORD_LEN_MAX) {
@@ -86,7 +86,7 @@ static const char *read_password_file(const char *path, uint8_t out_bytes[PASSWO
     const char *why = "not a regular file";
     if (fstat(fd, &about) == 0 && S_ISREG(about.st_mode)) {
         ssize_t len = read(fd, out_bytes, PASSWORD_FILE_LEN_MAX);
-        why = len < 0 ? strerror(errno) : len == PASSWORD_FILE_LEN_MAX ? TOO_LONG : NULL;
+        why = len < 0 ? strerror(errno) : len == PASSWORD_FILE_LEN_MAX ? TOO_LONG : nullptr;
         *out_len = len < 0 ? 0 : (size_t)len;
     }
     (void)close(fd);

@@ -86,7 +86,7 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
     for (uint32_t i = 0; i < count_now; i++) {
         if (ids[i] != self_id) {
             struct digest_vote_node *voter = find_or_add_peer(digest_vote, ids[i]);
-            CHECK(voter != NULL);
+            CHECK(voter != nullptr);
             has_changed = has_changed || !voter->votes;
             voter->votes = true;
         }
@@ -100,7 +100,7 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
     reopen(finding);
     const struct digest_vote_report *own = word_at(&digest_vote->self, finding->index);
     if (finding->verdict == DIGEST_VOTE_VERDICT_SPLIT && !is_recalled(digest_vote) &&
-        (own == NULL || count(digest_vote, own).differing_id == 0)) {
+        (own == nullptr || count(digest_vote, own).differing_id == 0)) {
         *finding = (struct digest_vote_finding){0};
     }
 }
@@ -190,12 +190,12 @@ void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
                          const struct digest_vote_report *word)
 {
     struct digest_vote_node *peer = find_or_add_peer(digest_vote, peer_id);
-    if (peer == NULL || word->index == 0) {
+    if (peer == nullptr || word->index == 0) {
         return;
     }
     /* A restart has changed the peer's state. In an idle cluster no later index is compared. */
     const struct digest_vote_report *old = word_at(peer, word->index);
-    if (old != NULL && old->digest != word->digest) {
+    if (old != nullptr && old->digest != word->digest) {
         reopen(&digest_vote->finding);
     }
     keep(peer, word);
@@ -277,7 +277,7 @@ uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uin
     for (uint32_t i = 0; i < digest_vote->peer_count; i++) {
         const struct digest_vote_node *peer = &digest_vote->peers[i];
         const struct digest_vote_report *word = word_at(peer, digest_vote->finding.index);
-        if (peer->votes && word != NULL && word->digest == digest_vote->finding.digest) {
+        if (peer->votes && word != nullptr && word->digest == digest_vote->finding.digest) {
             ids[consistent++] = peer->id;
         }
     }
@@ -307,18 +307,18 @@ static bool update_votes(struct digest_vote_node *node, const uint64_t *ids, uin
 /* In a full table, a new peer replaces one that does not vote. Returns NULL if all vote. */
 static struct digest_vote_node *find_or_add_peer(struct digest_vote *digest_vote, uint64_t id)
 {
-    struct digest_vote_node *place = NULL;
+    struct digest_vote_node *place = nullptr;
     for (uint32_t i = 0; i < digest_vote->peer_count; i++) {
         struct digest_vote_node *peer = &digest_vote->peers[i];
         if (peer->id == id) {
             return peer;
         }
-        place = place == NULL && !peer->votes ? peer : place;
+        place = place == nullptr && !peer->votes ? peer : place;
     }
     if (digest_vote->peer_count < DIGEST_VOTE_VOTERS_MAX) {
         place = &digest_vote->peers[digest_vote->peer_count++];
     }
-    if (place != NULL) {
+    if (place != nullptr) {
         memset(place, 0, sizeof *place);
         place->id = id;
     }
@@ -351,7 +351,7 @@ static const struct digest_vote_report *word_at(const struct digest_vote_node *s
             return &speaker->words[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Counts the voters' digests for the index of `own`, which is one of this node's digests. */
@@ -368,7 +368,7 @@ static struct tally count(const struct digest_vote *digest_vote,
     for (uint32_t i = 0; i < digest_vote->peer_count; i++) {
         const struct digest_vote_node *peer = &digest_vote->peers[i];
         const struct digest_vote_report *word = word_at(peer, own->index);
-        if (peer->votes && word != NULL) {
+        if (peer->votes && word != nullptr) {
             digests[tally.reporters++] = word->digest;
             if (word->digest != own->digest) {
                 tally.differing_id = peer->id;

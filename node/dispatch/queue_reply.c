@@ -29,7 +29,7 @@ void queue_reply_deinit(struct queue_reply *answer)
 void queue_reply_describe(struct queue_reply *answer, const struct fsm *fsm,
                           const struct proto_request *asked, struct proto_reply *reply)
 {
-    if (answer->shares == NULL) {
+    if (answer->shares == nullptr) {
         answer->shares = xcalloc(LIST_PAGE_MAX, sizeof *answer->shares);
     }
     struct byte_cursor from = {.rest = asked->from};
@@ -68,7 +68,7 @@ void queue_reply_describe(struct queue_reply *answer, const struct fsm *fsm,
 void queue_reply_list(struct queue_reply *answer, const struct fsm *fsm,
                       const struct proto_request *asked, struct proto_reply *reply)
 {
-    if (answer->fields == NULL) {
+    if (answer->fields == nullptr) {
         answer->fields = xcalloc((size_t)LIST_PAGE_MAX * ROW_LEN, sizeof *answer->fields);
     }
     const struct fsm_filter filter = {

@@ -50,7 +50,7 @@ void read_reply_deinit(struct read_reply *answer)
 bool read_reply_shows_due(const struct fsm *fsm, const struct proto_request *asked,
                           uint64_t clock_ms)
 {
-    if (asked->op.ns.base == NULL) {
+    if (asked->op.ns.base == nullptr) {
         return false; /* it shows no lease */
     }
     if (asked->method == PROTO_METHOD_DESCRIBE) {
@@ -113,7 +113,7 @@ static void make_owner(struct read_reply *answer, const struct fsm *fsm,
         bool there =
             fsm_query_owner(fsm, asked->op.ns, asked->op.keys[i].key, fsm_clock_ms(fsm), view);
         if (!there ||
-            (asked->op.owner.base != NULL && !slice_equal(asked->op.owner, view->owner))) {
+            (asked->op.owner.base != nullptr && !slice_equal(asked->op.owner, view->owner))) {
             *view = (struct lease_view){0};
         }
     }
@@ -177,7 +177,7 @@ static void make_namespaces(struct read_reply *answer, const struct fsm *fsm, st
 {
     uint32_t count = 0;
     struct slice name = fsm_query_next_namespace(fsm, after);
-    for (; name.base != NULL && count < PROTO_NAMESPACES_MAX * NAMESPACE_ROW_LEN;
+    for (; name.base != nullptr && count < PROTO_NAMESPACES_MAX * NAMESPACE_ROW_LEN;
          name = fsm_query_next_namespace(fsm, name)) {
         struct fsm_filter filter = {.ns = name, .state = LEASE_STATE_OWN};
         uint64_t own = fsm_query_count(fsm, &filter, fsm_clock_ms(fsm));
@@ -193,7 +193,7 @@ static void make_namespaces(struct read_reply *answer, const struct fsm *fsm, st
     out_reply->fields = answer->fields;
     out_reply->field_count = count;
     out_reply->row_len = NAMESPACE_ROW_LEN;
-    out_reply->more = name.base != NULL;
+    out_reply->more = name.base != nullptr;
 }
 
 static struct proto_field number_field(const char *name, uint64_t number)

@@ -61,7 +61,7 @@ void watch_hub_set_source(struct watch_hub *hub, const struct change_source *sou
 {
     CHECK(source->remote || !source->begun);
     hub->source = source;
-    if (hub->watchers != NULL) {
+    if (hub->watchers != nullptr) {
         begin_history(hub);
     }
 }
@@ -74,7 +74,7 @@ enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
         return st;
     }
     hub->watched_ns = max_u64(view_now_ns(hub->deps.view), now_ns);
-    if (hub->watchers == NULL) {
+    if (hub->watchers == nullptr) {
         hub->watchers = watchers_create();
         begin_history(hub);
     }
@@ -82,38 +82,38 @@ enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
         return STATUS_NO_LEADER; /* the leader has not answered yet; the feed now subscribes */
     }
     struct watch_position from;
-    bool resumes = asked->from.base != NULL && watch_position_read(asked->from, &from);
+    bool resumes = asked->from.base != nullptr && watch_position_read(asked->from, &from);
     const struct watch wanted = {
         .ns = asked->op.ns,
         .prefix = asked->prefix,
         .owner = asked->op.owner,
-        .from = resumes ? &from : NULL,
+        .from = resumes ? &from : nullptr,
         .peer = watch->peer,
         .stream = watch,
     };
     watch_reader_init(&watch->reader);
-    return watchers_add(hub->watchers, &watch->reader, &wanted) == NULL ? STATUS_OVERLOADED
-                                                                        : STATUS_OK;
+    return watchers_add(hub->watchers, &watch->reader, &wanted) == nullptr ? STATUS_OVERLOADED
+                                                                           : STATUS_OK;
 }
 
 void watch_hub_written(struct watch_hub *hub, struct dispatch_watch *watch, size_t len,
                        uint64_t now_ns)
 {
-    if (hub->watchers != NULL) {
+    if (hub->watchers != nullptr) {
         watchers_written(hub->watchers, &watch->reader, len, now_ns);
     }
 }
 
 void watch_hub_remove(struct watch_hub *hub, struct dispatch_watch *watch)
 {
-    if (hub->watchers != NULL) {
+    if (hub->watchers != nullptr) {
         watchers_leave(hub->watchers, &watch->reader);
     }
 }
 
 void watch_hub_queued(struct watch_hub *hub, struct dispatch_watch *watch, size_t len)
 {
-    CHECK(hub->watchers != NULL);
+    CHECK(hub->watchers != nullptr);
     watchers_sent(hub->watchers, &watch->reader, len, view_now_ns(hub->deps.view));
 }
 
@@ -124,18 +124,18 @@ bool watch_hub_expects_takeovers(const struct watch_hub *hub)
 
 bool watch_hub_has_history(const struct watch_hub *hub)
 {
-    return hub->watchers != NULL;
+    return hub->watchers != nullptr;
 }
 
 void watch_hub_applied(struct watch_hub *hub, uint64_t index, const struct changes *changes)
 {
-    if (changes == NULL || changes_count(changes) > 0 || hub->changed_index == 0) {
+    if (changes == nullptr || changes_count(changes) > 0 || hub->changed_index == 0) {
         hub->changed_index = index;
     }
-    if (hub->watchers == NULL || hub->source->remote) {
+    if (hub->watchers == nullptr || hub->source->remote) {
         return;
     }
-    if (changes == NULL) {
+    if (changes == nullptr) {
         watchers_begin(hub->watchers, fsm_identity(replica_fsm(hub->deps.replica)), index);
     } else {
         record(hub, index, changes);
@@ -145,14 +145,14 @@ void watch_hub_applied(struct watch_hub *hub, uint64_t index, const struct chang
 void watch_hub_received(struct watch_hub *hub, uint64_t index, const struct changes *changes)
 {
     CHECK(hub->source->remote);
-    if (hub->watchers != NULL) {
+    if (hub->watchers != nullptr) {
         record(hub, index, changes);
     }
 }
 
 bool watch_hub_turn(struct watch_hub *hub)
 {
-    if (hub->watchers == NULL) {
+    if (hub->watchers == nullptr) {
         return false;
     }
     bool unfinished = false;
@@ -170,7 +170,7 @@ bool watch_hub_turn(struct watch_hub *hub)
         hub->watched_ns = view_now_ns(hub->deps.view);
     } else if (view_now_ns(hub->deps.view) - hub->watched_ns >= RETAINED_NS) {
         watchers_destroy(hub->watchers);
-        hub->watchers = NULL;
+        hub->watchers = nullptr;
     }
     count_history(hub);
     return unfinished;
@@ -178,13 +178,13 @@ bool watch_hub_turn(struct watch_hub *hub)
 
 uint64_t watch_hub_next_timer_ns(const struct watch_hub *hub)
 {
-    return hub->watchers == NULL ? UINT64_MAX : watchers_next_timer_ns(hub->watchers);
+    return hub->watchers == nullptr ? UINT64_MAX : watchers_next_timer_ns(hub->watchers);
 }
 
 void watch_hub_stats(const struct watch_hub *hub, struct watchers_stats *out_stats)
 {
     *out_stats = (struct watchers_stats){0};
-    if (hub->watchers != NULL) {
+    if (hub->watchers != nullptr) {
         watchers_stats(hub->watchers, out_stats);
     }
 }
@@ -246,7 +246,7 @@ static enum status may_watch(struct watch_hub *hub)
         return STATUS_UNINITIALISED;
     }
     const struct fsm *fsm = replica_fsm(hub->deps.replica);
-    if (view_replica(hub->deps.view)->state != REPLICA_STATE_RUNNING || fsm == NULL) {
+    if (view_replica(hub->deps.view)->state != REPLICA_STATE_RUNNING || fsm == nullptr) {
         return STATUS_CLOSING;
     }
     if (!consistency_is_ok(hub->consistency)) {

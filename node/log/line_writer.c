@@ -79,7 +79,7 @@ static void *run(void *ctx)
     if (detached) {
         release(writer);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Waits, with the mutex locked, until all lines are written, no write has ended in `wait_ns`, or
@@ -114,23 +114,23 @@ struct line_writer *line_writer_create(line_writer_cb on_lines, void *ctx)
     buf_init(&writer->queue, QUEUE_LEN_MAX);
     CHECK(uv_mutex_init(&writer->mutex) == 0 && uv_cond_init(&writer->changed) == 0);
     if (!thread_start(&writer->thread, run, writer)) {
-        writer->ctx = NULL;
+        writer->ctx = nullptr;
         release(writer);
-        return NULL;
+        return nullptr;
     }
     return writer;
 }
 
 void line_writer_destroy(struct line_writer *writer)
 {
-    if (writer == NULL) {
+    if (writer == nullptr) {
         return;
     }
     uv_mutex_lock(&writer->mutex);
     writer->closing = true;
     uv_cond_broadcast(&writer->changed);
     uv_mutex_unlock(&writer->mutex);
-    CHECK(pthread_join(writer->thread, NULL) == 0);
+    CHECK(pthread_join(writer->thread, nullptr) == 0);
     release(writer);
 }
 
@@ -173,7 +173,7 @@ bool line_writer_write(struct line_writer *writer, struct slice line)
 
 void line_writer_flush(struct line_writer *writer)
 {
-    if (writer == NULL) {
+    if (writer == nullptr) {
         return;
     }
     uv_mutex_lock(&writer->mutex);

@@ -129,8 +129,8 @@ struct log *log_create(const struct log_config *config)
     log->config = *config;
     buf_init(&log->line, LOG_LINE_LEN_MAX);
     struct stat about;
-    if (config->sink == NULL && fstat(STDERR_FILENO, &about) == 0 && S_ISREG(about.st_mode)) {
-        log->file = line_writer_create(on_file_lines, NULL);
+    if (config->sink == nullptr && fstat(STDERR_FILENO, &about) == 0 && S_ISREG(about.st_mode)) {
+        log->file = line_writer_create(on_file_lines, nullptr);
     }
     return log;
 }
@@ -158,7 +158,7 @@ void log_flush(struct log *log)
 void log_write(struct log *log, enum log_level level, const char *event,
                const struct log_field *fields, unsigned count)
 {
-    if (level <= LOG_LEVEL_WARN && log->config.on_trouble != NULL) {
+    if (level <= LOG_LEVEL_WARN && log->config.on_trouble != nullptr) {
         log->config.on_trouble(log->config.trouble_ctx,
                                &(struct log_line){.level = level, event, fields, count});
     }
@@ -185,7 +185,7 @@ static void put(struct log *log, enum log_level level, const char *event,
 {
     struct slot *slot = &log->slots[hash64(0, event, strlen(event)) % LOG_SLOTS];
     uint64_t now_ns = clock_ns(CLOCK_BOOTTIME);
-    if (slot->event == NULL || now_ns - slot->period_ns >= LOG_PERIOD_NS) {
+    if (slot->event == nullptr || now_ns - slot->period_ns >= LOG_PERIOD_NS) {
         slot->period_ns = now_ns;
         slot->lines = 0;
     }
@@ -216,10 +216,10 @@ static void emit(struct log *log, struct log_line *line)
         log_format(line, &log->line);
     }
     log->stats.lines++;
-    if (log->config.sink != NULL) {
+    if (log->config.sink != nullptr) {
         bool taken = log->config.sink(log->config.ctx, line->level, buf_slice(&log->line));
         log->stats.dropped += taken ? 0 : 1;
-    } else if (log->file != NULL) {
+    } else if (log->file != nullptr) {
         log->stats.dropped += line_writer_write(log->file, buf_slice(&log->line)) ? 0 : 1;
     } else {
         write_to_stderr(log, buf_slice(&log->line));
@@ -259,7 +259,7 @@ static void format_time(uint64_t wall_ms, struct buf *out)
     time_t seconds = (time_t)(wall_ms / MS_PER_S);
     struct tm utc;
     char text[64];
-    if (gmtime_r(&seconds, &utc) == NULL) {
+    if (gmtime_r(&seconds, &utc) == nullptr) {
         append_text(out, "unknown");
         return;
     }

@@ -59,7 +59,7 @@ struct log_field {
 static inline struct log_field log_text(const char *name, const char *text)
 {
     return (struct log_field){
-        .name = name, .kind = LOG_FIELD_KIND_TEXT, .text = slice_text(text != NULL ? text : "")};
+        .name = name, .kind = LOG_FIELD_KIND_TEXT, .text = slice_text(text != nullptr ? text : "")};
 }
 
 static inline struct log_field log_bytes(const char *name, struct slice bytes)
@@ -141,7 +141,7 @@ void log_write_unlimited(struct log *log, const char *event, const struct log_fi
 
 static inline void log_event(struct log *log, enum log_level level, const char *event)
 {
-    log_write(log, level, event, NULL, 0);
+    log_write(log, level, event, nullptr, 0);
 }
 
 struct log_stats {

@@ -29,7 +29,7 @@ static struct {
 static void set_timer(suseconds_t interval_us)
 {
     const struct timeval interval = {.tv_usec = interval_us};
-    CHECK(setitimer(ITIMER_REAL, &(struct itimerval){interval, interval}, NULL) == 0);
+    CHECK(setitimer(ITIMER_REAL, &(struct itimerval){interval, interval}, nullptr) == 0);
 }
 
 /* Most runs end before the first signal, and so never pay for reading the clock. */
@@ -61,7 +61,7 @@ static void on_instructions(lua_State *lua, lua_Debug *where)
 static void *on_allocation(void *ctx, void *block, size_t old_len, size_t new_len)
 {
     void *moved = heap_resize(ctx, block, old_len, new_len);
-    if (moved == NULL && new_len > 0) {
+    if (moved == nullptr && new_len > 0) {
         budget_abort();
     }
     return moved;
@@ -78,7 +78,7 @@ void budget_init(const struct budget *budget, void (*prepare)(lua_State *lua, vo
     (void)lua_sethook(meter.lua, on_instructions, LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
     heap_save(meter.heap);
     const struct sigaction action = {.sa_handler = on_timer, .sa_flags = SA_NODEFER | SA_RESTART};
-    CHECK(sigaction(SIGALRM, &action, NULL) == 0);
+    CHECK(sigaction(SIGALRM, &action, nullptr) == 0);
 }
 
 bool budget_run(void (*run)(void *ctx), void *ctx)

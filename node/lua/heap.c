@@ -37,7 +37,7 @@ static void *allocate(struct heap *heap, unsigned order)
 {
     struct heap_state *state = &heap->state;
     void *block = state->free_lists[order];
-    if (block != NULL) {
+    if (block != nullptr) {
         state->free_lists[order] = *(void **)block;
     } else if (((size_t)1 << order) <= heap->len - state->used_len) {
         block = heap->memory + state->used_len;
@@ -58,18 +58,18 @@ struct heap *heap_create(size_t len)
 void *heap_resize(struct heap *heap, void *block, size_t old_len, size_t new_len)
 {
     if (new_len > heap->len) {
-        return NULL;
+        return nullptr;
     }
     unsigned old_order = order_of(old_len);
     unsigned new_order = order_of(new_len);
-    if (block != NULL && new_len > 0 && old_order == new_order) {
+    if (block != nullptr && new_len > 0 && old_order == new_order) {
         return block;
     }
-    void *moved = new_len > 0 ? allocate(heap, new_order) : NULL;
-    if (block == NULL || (moved == NULL && new_len > 0)) {
+    void *moved = new_len > 0 ? allocate(heap, new_order) : nullptr;
+    if (block == nullptr || (moved == nullptr && new_len > 0)) {
         return moved;
     }
-    if (moved != NULL) {
+    if (moved != nullptr) {
         memcpy(moved, block, old_len < new_len ? old_len : new_len);
     }
     *(void **)block = heap->state.free_lists[old_order];
@@ -79,7 +79,7 @@ void *heap_resize(struct heap *heap, void *block, size_t old_len, size_t new_len
 
 void heap_save(struct heap *heap)
 {
-    CHECK(heap->saved_memory == NULL);
+    CHECK(heap->saved_memory == nullptr);
     heap->saved = heap->state;
     heap->saved_memory = xcalloc(1, heap->saved.used_len);
     memcpy(heap->saved_memory, heap->memory, heap->saved.used_len);

@@ -35,8 +35,8 @@ void job_init(struct job *job)
 {
     buf_init(&job->replies.bytes, LUA_REPLIES_LEN_MAX);
     buf_init(&job->called.bytes, LUA_REPLIES_LEN_MAX);
-    CHECK(buf_reserve(&job->replies.bytes, LUA_REPLIES_LEN_MAX) != NULL &&
-          buf_reserve(&job->called.bytes, LUA_REPLIES_LEN_MAX) != NULL);
+    CHECK(buf_reserve(&job->replies.bytes, LUA_REPLIES_LEN_MAX) != nullptr &&
+          buf_reserve(&job->called.bytes, LUA_REPLIES_LEN_MAX) != nullptr);
 }
 
 void job_run(struct job *job)
@@ -86,7 +86,7 @@ static void run_commands(void *ctx)
         rest = slice_from(rest.base + command.len, rest.len - command.len);
         struct slice name = command.args[0];
         const struct string_command *spec = string_command_find(name);
-        if (spec != NULL) {
+        if (spec != nullptr) {
             string_command_run(spec, &command, &job->message.key, &job->replies);
         } else if (resp_is(name, "load")) {
             loaded = command.args[1];
@@ -106,7 +106,7 @@ static void run_script(struct job *job, const struct resp_command *command, stru
 {
     struct script script = {.job = job, .command = command, .text = text, .code = text};
     job->resp3 = false;
-    if (text.base == NULL) {
+    if (text.base == nullptr) {
         resp_put_error(&job->replies, RESP_ERROR_NO_SCRIPT);
     } else if (read_key_count(&script) && read_shebang(&script) &&
                lua_cpcall(budget_fresh_state(), call_script, &script) != 0) {
@@ -118,7 +118,7 @@ static void run_script(struct job *job, const struct resp_command *command, stru
 static bool read_key_count(struct script *script)
 {
     int64_t count = 0;
-    const char *error = NULL;
+    const char *error = nullptr;
     if (!string_parse_integer(script->command->args[2], &count)) {
         error = "ERR value is not an integer or out of range";
     } else if (count < 0) {
@@ -127,7 +127,7 @@ static bool read_key_count(struct script *script)
         error = "ERR Number of keys can't be greater than number of args";
     }
     script->key_count = (uint64_t)count;
-    return error == NULL || refuse_word(script->job, error, slice_text(""));
+    return error == nullptr || refuse_word(script->job, error, slice_text(""));
 }
 
 /* Reads a first line such as `#!lua flags=no-writes`. The other flags concern states that a node is
@@ -139,7 +139,7 @@ static bool read_shebang(struct script *script)
         return true;
     }
     const uint8_t *end = memchr(script->text.base, '\n', script->text.len);
-    if (end == NULL) {
+    if (end == nullptr) {
         return refuse_word(job, "ERR Invalid script shebang", slice_text(""));
     }
     struct slice line = slice_from(script->text.base, (size_t)(end - script->text.base));
@@ -178,8 +178,8 @@ static struct slice next_word(struct slice *rest, char separator)
 {
     const uint8_t *end = memchr(rest->base, separator, rest->len);
     struct slice word =
-        slice_from(rest->base, end != NULL ? (size_t)(end - rest->base) : rest->len);
-    size_t len = word.len + (end != NULL ? 1 : 0);
+        slice_from(rest->base, end != nullptr ? (size_t)(end - rest->base) : rest->len);
+    size_t len = word.len + (end != nullptr ? 1 : 0);
     *rest = slice_from(rest->base + len, rest->len - len);
     return word;
 }
@@ -208,9 +208,9 @@ static int call_script(lua_State *lua)
         digest_sha1_hex(script->text, digest);
         const char *error = values_text_field(lua, -1, "err");
         const char *place = values_text_field(lua, -1, "place");
-        error = error != NULL ? error : "ERR unknown error";
+        error = error != nullptr ? error : "ERR unknown error";
         values_put_line(&job->replies, '-',
-                        place == NULL
+                        place == nullptr
                             ? error
                             : lua_pushfstring(lua, "%s script: %s, on %s.", error, digest, place));
     }

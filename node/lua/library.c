@@ -107,7 +107,7 @@ static int redis_pcall(lua_State *lua)
     }
     bool publishes = resp_is(command.args[0], "publish");
     const struct string_command *spec = string_command_find(command.args[0]);
-    if (spec == NULL && !publishes) {
+    if (spec == nullptr && !publishes) {
         refuse_command(job, &command);
     }
     struct slice key = {0};
@@ -142,7 +142,7 @@ static int redis_pcall(lua_State *lua)
 static int redis_call(lua_State *lua)
 {
     (void)redis_pcall(lua);
-    return values_text_field(lua, -1, "err") != NULL ? lua_error(lua) : 1;
+    return values_text_field(lua, -1, "err") != nullptr ? lua_error(lua) : 1;
 }
 
 static int redis_status_reply(lua_State *lua)
@@ -163,7 +163,7 @@ static int redis_error_reply(lua_State *lua)
     const char *text = lua_tostring(lua, 1);
     text += text[0] == '-' ? 1 : 0;
     struct slice error =
-        slice_text(lua_pushfstring(lua, "%s%s", strchr(text, ' ') != NULL ? "" : "ERR ", text));
+        slice_text(lua_pushfstring(lua, "%s%s", strchr(text, ' ') != nullptr ? "" : "ERR ", text));
     while (error.base[error.len - 1] == '\r' || error.base[error.len - 1] == '\n') {
         error.len--;
     }
@@ -263,8 +263,8 @@ static int base_pcall(lua_State *lua)
     luaL_checkany(lua, 1);
     bool fine = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0) == 0;
     luaL_checkstack(lua, 2, "too many results");
-    const char *error = fine ? NULL : values_text_field(lua, -1, "err");
-    if (error != NULL) {
+    const char *error = fine ? nullptr : values_text_field(lua, -1, "err");
+    if (error != nullptr) {
         lua_pushstring(lua, error);
         lua_replace(lua, -2);
     }
@@ -290,7 +290,7 @@ static int on_missing_field(lua_State *lua)
     static const char *const missing[] = {"bit",           "struct",     "cmsgpack", "load",
                                           "acl_check_cmd", "breakpoint", "debug"};
     const char *name = lua_tostring(lua, 2);
-    for (size_t i = 0; name != NULL && i < sizeof missing / sizeof missing[0]; i++) {
+    for (size_t i = 0; name != nullptr && i < sizeof missing / sizeof missing[0]; i++) {
         if (strcmp(name, missing[i]) == 0) {
             job_refuse(job_of(lua), "'%s' is not offered to scripts", name);
         }
@@ -329,7 +329,7 @@ static int call_cjson(lua_State *lua)
 /* Adds functions to the table on top of the stack. */
 static void add_functions(lua_State *lua, void *job, const luaL_Reg *functions)
 {
-    for (; functions->name != NULL; functions++) {
+    for (; functions->name != nullptr; functions++) {
         lua_pushlightuserdata(lua, job);
         lua_pushcclosure(lua, functions->func, 1);
         lua_setfield(lua, -2, functions->name);

@@ -31,7 +31,7 @@ static int load_filter(void)
     const struct scmp_arg_cmp is_socket = {0, SCMP_CMP_EQ, STDIN_FILENO, 0};
     const struct scmp_arg_cmp is_data = {2, SCMP_CMP_MASKED_EQ, PROT_EXEC, 0};
     scmp_filter_ctx filter = seccomp_init(SCMP_ACT_ERRNO(EPERM));
-    if (filter == NULL) {
+    if (filter == nullptr) {
         return ENOSYS;
     }
     int rc = 0;
@@ -54,7 +54,7 @@ int sandbox_enter(void)
         setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0}) != 0 || getrlimit(RLIMIT_AS, &space) != 0) {
         return errno;
     }
-    if (__asan_init == NULL && __tsan_init == NULL && space.rlim_cur > ADDRESS_SPACE_LEN &&
+    if (__asan_init == nullptr && __tsan_init == nullptr && space.rlim_cur > ADDRESS_SPACE_LEN &&
         setrlimit(RLIMIT_AS, &(struct rlimit){ADDRESS_SPACE_LEN, ADDRESS_SPACE_LEN}) != 0) {
         return errno;
     }

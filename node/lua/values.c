@@ -72,7 +72,7 @@ void values_push_field(lua_State *lua, const char *name, struct slice text)
 const char *values_text_field(lua_State *lua, int idx, const char *name)
 {
     if (!lua_istable(lua, idx) || !push_if(lua, idx, name, LUA_TSTRING)) {
-        return NULL;
+        return nullptr;
     }
     const char *text = lua_tostring(lua, -1);
     lua_pop(lua, 1);
@@ -88,7 +88,7 @@ static void push_scalar(lua_State *lua, struct slice *rest, bool resp3)
         values_push_field(lua, type == '+' ? "ok" : "err", line);
         return;
     }
-    long long number = strtoll((const char *)line.base, NULL, 10);
+    long long number = strtoll((const char *)line.base, nullptr, 10);
     if (type == ':') {
         lua_pushnumber(lua, (lua_Number)number);
     } else if (number >= 0) {
@@ -106,7 +106,7 @@ static void push_scalar(lua_State *lua, struct slice *rest, bool resp3)
 static struct slice take_line(struct slice *rest)
 {
     const uint8_t *end = memchr(rest->base, '\r', rest->len);
-    CHECK(end != NULL);
+    CHECK(end != nullptr);
     struct slice line = slice_from(rest->base + 1, (size_t)(end - rest->base) - 1);
     *rest = slice_from(end + 2, rest->len - line.len - 3);
     return line;

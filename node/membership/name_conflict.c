@@ -36,6 +36,6 @@ const char *name_conflict_find(const struct members_row *rows, unsigned count)
 static bool has_given_name(const struct members_row *row)
 {
     bool alive = row->reach != MEMBERS_REACH_SUSPECT && row->reach != MEMBERS_REACH_DOWN;
-    return row->configured && alive && row->about != NULL && row->about->name[0] != '\0' &&
-           strchr(row->about->name, ':') == NULL && !node_id_is_ephemeral(row->id);
+    return row->configured && alive && row->about != nullptr && row->about->name[0] != '\0' &&
+           strchr(row->about->name, ':') == nullptr && !node_id_is_ephemeral(row->id);
 }

@@ -86,7 +86,7 @@ const struct peer *peer_table_find(const struct peer_table *peers, uint64_t id)
 {
     bool found = false;
     uint32_t at = place_of(peers, id, &found);
-    return found ? &peers->items[at] : NULL;
+    return found ? &peers->items[at] : nullptr;
 }
 
 void peer_table_describe(struct peer_table *peers, uint64_t id, const struct member_about *about,
@@ -207,10 +207,10 @@ static uint32_t place_of(const struct peer_table *peers, uint64_t id, bool *out_
 
 static struct slice line_take(struct slice *text)
 {
-    const uint8_t *end = text->len == 0 ? NULL : memchr(text->base, '\n', text->len);
-    size_t len = end == NULL ? text->len : (size_t)(end - text->base);
+    const uint8_t *end = text->len == 0 ? nullptr : memchr(text->base, '\n', text->len);
+    size_t len = end == nullptr ? text->len : (size_t)(end - text->base);
     struct slice line = slice_from(text->base, len);
-    size_t taken = end == NULL ? len : len + 1;
+    size_t taken = end == nullptr ? len : len + 1;
     *text = slice_from(text->base + taken, text->len - taken);
     return line;
 }
@@ -272,10 +272,10 @@ static bool peer_decode(struct peer_table *peers, struct slice line, bool old)
 /* Returns the next word of `line`, and removes it and the space after it from the line. */
 static struct slice word_take(struct slice *line)
 {
-    const uint8_t *end = line->len == 0 ? NULL : memchr(line->base, ' ', line->len);
-    size_t len = end == NULL ? line->len : (size_t)(end - line->base);
+    const uint8_t *end = line->len == 0 ? nullptr : memchr(line->base, ' ', line->len);
+    size_t len = end == nullptr ? line->len : (size_t)(end - line->base);
     struct slice word = slice_from(line->base, len);
-    size_t taken = end == NULL ? len : len + 1;
+    size_t taken = end == nullptr ? len : len + 1;
     *line = slice_from(line->base + taken, line->len - taken);
     return word;
 }

@@ -118,7 +118,7 @@ enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *cal
 void reconfig_abort(struct reconfig *reconfig)
 {
     struct list *link;
-    while ((link = list_first(&reconfig->calls)) != NULL) {
+    while ((link = list_first(&reconfig->calls)) != nullptr) {
         struct reconfig_call *call = CONTAINER_OF(link, struct reconfig_call, link);
         finish(reconfig, call, may_have_begun(call) ? STATUS_UNKNOWN : STATUS_CLOSING);
     }

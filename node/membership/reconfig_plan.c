@@ -86,15 +86,15 @@ void reconfig_validate(const struct reconfig_request *request, const struct role
  * at least `dead_ns`. Returns 0 if there is none. */
 static uint64_t longest_dead(const struct roles_view *view, bool ephemeral, uint64_t dead_ns)
 {
-    const struct roles_member *found = NULL;
+    const struct roles_member *found = nullptr;
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
         if (member->role == ROLE_SPARE && node_id_is_ephemeral(member->id) == ephemeral &&
-            member->dead_ns >= dead_ns && (found == NULL || member->dead_ns > found->dead_ns)) {
+            member->dead_ns >= dead_ns && (found == nullptr || member->dead_ns > found->dead_ns)) {
             found = member;
         }
     }
-    return found == NULL ? 0 : found->id;
+    return found == nullptr ? 0 : found->id;
 }
 
 uint64_t reconfig_member_to_evict(const struct roles_view *view, uint64_t joiner_id)
@@ -113,7 +113,7 @@ uint64_t reconfig_dead_ephemeral(const struct roles_view *view)
  * no suitable voter at all. */
 static const char *why_not_transfer_target(const struct roles_member *replacement)
 {
-    if (replacement == NULL) {
+    if (replacement == nullptr) {
         return "no other voter is reachable and up to date, so none can become the leader";
     }
     if (!replacement->reachable) {
@@ -145,7 +145,7 @@ static void validate_transfer(const struct reconfig_request *request, const stru
         return;
     }
     const struct roles_member *target = find(view, request->id);
-    if (request->id != 0 && (target == NULL || target->role != ROLE_VOTER)) {
+    if (request->id != 0 && (target == nullptr || target->role != ROLE_VOTER)) {
         refuse_reconfig(out, RULE_TRANSFER_TARGET);
         return;
     }
@@ -155,7 +155,7 @@ static void validate_transfer(const struct reconfig_request *request, const stru
             target = member;
         }
     }
-    if (target == NULL || !roles_healthy(target)) {
+    if (target == nullptr || !roles_healthy(target)) {
         hinder(out, "%s", why_not_transfer_target(target));
         return;
     }
@@ -173,11 +173,11 @@ static void validate_remove(const struct reconfig_request *request, const struct
                             struct reconfig_verdict *out)
 {
     const struct roles_member *member = find(view, request->id);
-    if (member == NULL && request->begun) {
+    if (member == nullptr && request->begun) {
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is no longer a member", request->id);
-    } else if (member == NULL && request->term != 0) {
+    } else if (member == nullptr && request->term != 0) {
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " is not a member; nothing to do", request->id);
-    } else if (member == NULL) {
+    } else if (member == nullptr) {
         refuse_reconfig(out, RULE_MEMBER);
     } else if (member->id == view->self_id) {
         refuse_reconfig(out, RULE_LEADER);
@@ -192,7 +192,7 @@ static void validate_replace(const struct reconfig_request *request, const struc
                              struct reconfig_verdict *out)
 {
     const struct roles_member *member = find(view, request->id);
-    bool votes = member != NULL && member->role == ROLE_VOTER;
+    bool votes = member != nullptr && member->role == ROLE_VOTER;
     struct rest rest;
     see_rest(view, request->id, &rest);
     if (!votes && request->begun) {
@@ -205,7 +205,7 @@ static void validate_replace(const struct reconfig_request *request, const struc
         refuse_reconfig(out, RULE_VOTER);
     } else if (roles_healthy(member) && !request->begun) {
         refuse_reconfig(out, RULE_HEALTHY);
-    } else if (rest.replacement == NULL && !request->begun) {
+    } else if (rest.replacement == nullptr && !request->begun) {
         hinder(out, "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
         let_go(request, view, out);
@@ -222,13 +222,13 @@ static void validate_leave(const struct reconfig_request *request, const struct 
     const struct roles_member *member = find(view, request->id);
     struct rest rest;
     see_rest(view, request->id, &rest);
-    if (member == NULL) {
+    if (member == nullptr) {
         out->step = RECONFIG_STEP_NOTIFY;
         say(out, RECONFIG_STATE_UNDER_WAY,
             "a majority has to confirm that %016" PRIx64 " is no longer a member", request->id);
     } else if (view->count == 1) {
         hinder(out, "this node is the only member: stop it instead");
-    } else if (member->id == view->self_id && rest.voters == 0 && rest.replacement == NULL) {
+    } else if (member->id == view->self_id && rest.voters == 0 && rest.replacement == nullptr) {
         hinder(out, "no other member has the whole log yet; wait until one has caught up");
     } else {
         let_go(request, view, out);
@@ -244,7 +244,7 @@ static void validate_stop(const struct reconfig_request *request, const struct r
                           struct reconfig_verdict *out)
 {
     const struct roles_member *member = find(view, request->id);
-    if (member == NULL || member->role != ROLE_VOTER) {
+    if (member == nullptr || member->role != ROLE_VOTER) {
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " has no vote", request->id);
         return;
     }
@@ -282,18 +282,18 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
     }
     struct rest rest;
     see_rest(view, request->id, &rest);
-    unsigned voters = rest.voters + (rest.replacement != NULL ? 1 : 0);
-    unsigned within_reach = rest.healthy + (rest.replacement != NULL ? 1 : 0);
+    unsigned voters = rest.voters + (rest.replacement != nullptr ? 1 : 0);
+    unsigned within_reach = rest.healthy + (rest.replacement != nullptr ? 1 : 0);
     if (within_reach <= voters / 2) {
         hinder(out,
                "of the %u voters that would remain %u can be reached and are up to date, and %u "
                "are needed: start %016" PRIx64 " first",
-               voters, within_reach, voters / 2 + 1, rest.lost == NULL ? 0 : rest.lost->id);
+               voters, within_reach, voters / 2 + 1, rest.lost == nullptr ? 0 : rest.lost->id);
         return;
     }
     /* An even number of voters does not last (roles.h). */
     unsigned left = rest.voters == 0 ? 0 : (rest.voters - 1) / 2 * 2 + 1;
-    bool alone = rest.replacement == NULL && rest.next == NULL;
+    bool alone = rest.replacement == nullptr && rest.next == nullptr;
     if (alone && request->kind != RECONFIG_KIND_LEAVE && !request->force &&
         left < view->voters_wanted / 2 + 1) {
         hinder(out,
@@ -307,7 +307,7 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
         say(out, RECONFIG_STATE_UNDER_WAY,
             "%016" PRIx64 " is demoted without a replacement; voters that remain: %u", member->id,
             left);
-    } else if (rest.replacement != NULL) {
+    } else if (rest.replacement != nullptr) {
         say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " becomes a voter in place of %016" PRIx64,
             rest.replacement->id, member->id);
     } else {
@@ -324,7 +324,7 @@ static const struct roles_member *find(const struct roles_view *view, uint64_t i
             return &view->members[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void see_rest(const struct roles_view *view, uint64_t without_id, struct rest *out)

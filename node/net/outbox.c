@@ -97,7 +97,7 @@ bool outbox_is_backlogged(const struct outbox *outbox, uint64_t peer_id)
 bool outbox_is_one_way(const struct outbox *outbox, uint64_t peer_id)
 {
     const struct transport *transport = &outbox->transport;
-    return transport->one_way != NULL && transport->one_way(transport->ctx, peer_id);
+    return transport->one_way != nullptr && transport->one_way(transport->ctx, peer_id);
 }
 
 void outbox_send_probe(struct outbox *outbox, uint64_t peer_id, uint64_t ticket, uint64_t term)
@@ -110,5 +110,5 @@ void outbox_send_probe(struct outbox *outbox, uint64_t peer_id, uint64_t ticket,
 bool outbox_has_dial_failed(const struct outbox *outbox, uint64_t peer_id)
 {
     const struct transport *transport = &outbox->transport;
-    return transport->dial_failed != NULL && transport->dial_failed(transport->ctx, peer_id);
+    return transport->dial_failed != nullptr && transport->dial_failed(transport->ctx, peer_id);
 }

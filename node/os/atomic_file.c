@@ -91,8 +91,8 @@ bool names_disk_error(const char *text)
 {
     for (size_t idx = 0; idx < DISK_ERROR_COUNT; idx++) {
         char words[64];
-        if (strstr(text, strerror(disk_errors[idx])) != NULL ||
-            strstr(text, uv_strerror_r(-disk_errors[idx], words, sizeof words)) != NULL) {
+        if (strstr(text, strerror(disk_errors[idx])) != nullptr ||
+            strstr(text, uv_strerror_r(-disk_errors[idx], words, sizeof words)) != nullptr) {
             return true;
         }
     }
@@ -138,7 +138,7 @@ struct atomic_file *atomic_file_create(struct loop *loop, const char *path,
 
 void atomic_file_write(struct atomic_file *file, struct slice bytes)
 {
-    CHECK(file->on_closed == NULL);
+    CHECK(file->on_closed == nullptr);
     buf_clear(&file->waiting);
     buf_append(&file->waiting, bytes.base, bytes.len);
     CHECK(!buf_overflown(&file->waiting));
@@ -196,7 +196,7 @@ static void on_work_done(uv_work_t *work, int st)
     }
     if (file->again) {
         start(file);
-    } else if (file->on_closed != NULL) {
+    } else if (file->on_closed != nullptr) {
         free_all(file);
     }
 }
@@ -242,7 +242,7 @@ static void free_all(struct atomic_file *file)
 
 static void wipe(struct buf *buf)
 {
-    if (buf->base != NULL) {
+    if (buf->base != nullptr) {
         explicit_bzero(buf->base, buf->cap);
     }
     buf_clear(buf);

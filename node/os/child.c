@@ -34,7 +34,7 @@ int child_start(struct child *child, const char *program, const char *argument, 
         return errno;
     }
     pid_t pid = 0;
-    int error = spawn_program((char *const[]){path, word, NULL}, fds[1], &pid);
+    int error = spawn_program((char *const[]){path, word, nullptr}, fds[1], &pid);
     (void)close(fds[1]);
     if (error != 0) {
         (void)close(fds[0]);
@@ -49,7 +49,7 @@ void child_kill(struct child *child)
 {
     CHECK(child->pid > 0 && child->dying_count < CHILD_DYING_MAX);
     /* If the host has reaped the child, its id may be another process's by now. */
-    if (waitpid(child->pid, NULL, WNOHANG) == 0) {
+    if (waitpid(child->pid, nullptr, WNOHANG) == 0) {
         (void)kill(child->pid, SIGKILL);
         child->dying[child->dying_count++] = child->pid;
     }
@@ -59,7 +59,7 @@ void child_kill(struct child *child)
 unsigned child_reap(struct child *child)
 {
     for (unsigned i = child->dying_count; i-- > 0;) {
-        if (waitpid(child->dying[i], NULL, WNOHANG) != 0) {
+        if (waitpid(child->dying[i], nullptr, WNOHANG) != 0) {
             child->dying[i] = child->dying[--child->dying_count];
         }
     }
@@ -69,7 +69,7 @@ unsigned child_reap(struct child *child)
 void child_wait(struct child *child)
 {
     while (child->dying_count > 0) {
-        if (waitpid(child->dying[child->dying_count - 1], NULL, 0) >= 0 || errno != EINTR) {
+        if (waitpid(child->dying[child->dying_count - 1], nullptr, 0) >= 0 || errno != EINTR) {
             child->dying_count--;
         }
     }
@@ -93,7 +93,7 @@ static void find_program(const char *program, char out_path[PATH_MAX])
 static bool find_near(const char *file, const char *way, const char *program,
                       char out_path[PATH_MAX])
 {
-    return file != NULL && file[0] == '/' &&
+    return file != nullptr && file[0] == '/' &&
            snprintf(out_path, PATH_MAX, "%.*s/%s/%s", (int)(strrchr(file, '/') - file), file, way,
                     program) < PATH_MAX &&
            access(out_path, F_OK) == 0;
@@ -103,10 +103,10 @@ static int spawn_program(char *const argv[], int fd, pid_t *out_pid)
 {
     char libraries[PATH_MAX + sizeof LIBRARY_PATH];
     const char *library_path = secure_getenv(LIBRARY_PATH);
-    bool has_path = library_path != NULL &&
+    bool has_path = library_path != nullptr &&
                     snprintf(libraries, sizeof libraries, "%s=%s", LIBRARY_PATH, library_path) <
                         (int)sizeof libraries;
-    char *const environment[] = {has_path ? libraries : NULL, NULL};
+    char *const environment[] = {has_path ? libraries : nullptr, nullptr};
 
     /* A signal to the node's process group or service is meant for the node. The child exits when
      * its socket closes. */

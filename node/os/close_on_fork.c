@@ -23,7 +23,7 @@ static void close_copies(void);
 
 static void prepare(void)
 {
-    CHECK(pthread_atfork(NULL, NULL, close_copies) == 0);
+    CHECK(pthread_atfork(nullptr, nullptr, close_copies) == 0);
 }
 
 void close_on_fork_add(int fd)

@@ -20,8 +20,8 @@ enum status endpoint_parse(struct slice text, struct endpoint *out_endpoint)
         *out_endpoint = endpoint;
         return STATUS_OK;
     }
-    const uint8_t *colon = text.len == 0 ? NULL : memrchr(text.base, ':', text.len);
-    if (colon == NULL) {
+    const uint8_t *colon = text.len == 0 ? nullptr : memrchr(text.base, ':', text.len);
+    if (colon == nullptr) {
         return STATUS_INVALID;
     }
     struct slice name = slice_from(text.base, (size_t)(colon - text.base));
@@ -42,17 +42,17 @@ bool endpoint_is_name(struct slice text)
 bool endpoint_choose(const struct address *found, unsigned count, const struct address *listen,
                      const struct address *present, struct address *out_address)
 {
-    const struct address *chosen = NULL;
+    const struct address *chosen = nullptr;
     for (unsigned i = 0; i < count; i++) {
-        bool stays = present != NULL && address_equal(&found[i], present);
-        if (is_reachable(&found[i], listen) && (chosen == NULL || stays)) {
+        bool stays = present != nullptr && address_equal(&found[i], present);
+        if (is_reachable(&found[i], listen) && (chosen == nullptr || stays)) {
             chosen = &found[i];
         }
     }
-    if (chosen != NULL) {
+    if (chosen != nullptr) {
         *out_address = *chosen;
     }
-    return chosen != NULL;
+    return chosen != nullptr;
 }
 
 /* Returns true if peers could reach a node that listens on `listen` at `address`. A machine's own

@@ -26,8 +26,8 @@ static void note_status(int status, void *arg)
 static void prepare(void)
 {
     host = getpid();
-    CHECK(on_exit(note_status, NULL) == 0);
-    CHECK(OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL) == 1);
+    CHECK(on_exit(note_status, nullptr) == 0);
+    CHECK(OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr) == 1);
 }
 
 void exit_hook_begin(void)

@@ -57,7 +57,7 @@ void process_reset_signals(void)
     (void)signal(SIGTERM, on_early_stop);
     (void)signal(SIGINT, on_early_stop);
     sigset_t blocked = only_sighup();
-    (void)sigprocmask(SIG_SETMASK, &blocked, NULL);
+    (void)sigprocmask(SIG_SETMASK, &blocked, nullptr);
 }
 
 /* Linux keeps a blocked signal pending even if it is ignored. So the node can notice SIGHUP without
@@ -65,14 +65,14 @@ void process_reset_signals(void)
 bool process_take_sighup(void)
 {
     sigset_t sighup = only_sighup();
-    return sigtimedwait(&sighup, NULL, &(struct timespec){0}) == SIGHUP;
+    return sigtimedwait(&sighup, nullptr, &(struct timespec){0}) == SIGHUP;
 }
 
 int process_notify_started(void)
 {
     static const char message[] = "READY=1";
     const char *name = getenv("NOTIFY_SOCKET");
-    if (name == NULL || name[0] == '\0') {
+    if (name == nullptr || name[0] == '\0') {
         return 0;
     }
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -99,7 +99,7 @@ int process_notify_started(void)
 static void ignore_signal(int number)
 {
     struct sigaction action;
-    if (sigaction(number, NULL, &action) == 0 && action.sa_handler == SIG_DFL) {
+    if (sigaction(number, nullptr, &action) == 0 && action.sa_handler == SIG_DFL) {
         (void)signal(number, SIG_IGN);
     }
 }

@@ -52,13 +52,13 @@ struct resolver *resolver_create(struct loop *loop, resolver_cb on_found, void *
 /* Runs the lookup on a new thread, which inherits the signal mask of the loop thread. */
 void resolver_look_up(struct resolver *resolver, const struct endpoint *endpoint)
 {
-    CHECK(resolver->look_up == NULL && endpoint->name[0] != '\0');
+    CHECK(resolver->look_up == nullptr && endpoint->name[0] != '\0');
     struct look_up *look_up = xcalloc(1, sizeof *look_up);
-    CHECK(pthread_mutex_init(&look_up->mutex, NULL) == 0);
+    CHECK(pthread_mutex_init(&look_up->mutex, nullptr) == 0);
     look_up->endpoint = *endpoint;
     look_up->resolver = resolver;
     resolver->look_up = look_up;
-    look_up->has_thread = pthread_create(&look_up->thread, NULL, run, look_up) == 0;
+    look_up->has_thread = pthread_create(&look_up->thread, nullptr, run, look_up) == 0;
     if (!look_up->has_thread) {
         look_up->code = EAI_AGAIN;
         look_up->done = true;
@@ -68,16 +68,16 @@ void resolver_look_up(struct resolver *resolver, const struct endpoint *endpoint
 
 bool resolver_is_busy(const struct resolver *resolver)
 {
-    return resolver->look_up != NULL;
+    return resolver->look_up != nullptr;
 }
 
 void resolver_close(struct resolver *resolver)
 {
     struct look_up *look_up = resolver->look_up;
-    if (look_up != NULL) {
+    if (look_up != nullptr) {
         (void)pthread_mutex_lock(&look_up->mutex);
         bool done = look_up->done;
-        look_up->resolver = NULL;
+        look_up->resolver = nullptr;
         if (!done) {
             (void)pthread_detach(look_up->thread);
         }
@@ -95,13 +95,13 @@ static void *run(void *ctx)
 {
     struct look_up *look_up = ctx;
     const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    struct addrinfo *addresses = NULL;
-    int code = getaddrinfo(look_up->endpoint.name, NULL, &hints, &addresses);
+    struct addrinfo *addresses = nullptr;
+    int code = getaddrinfo(look_up->endpoint.name, nullptr, &hints, &addresses);
     (void)pthread_mutex_lock(&look_up->mutex);
     look_up->code = code;
-    look_up->addresses = code == 0 ? addresses : NULL;
+    look_up->addresses = code == 0 ? addresses : nullptr;
     look_up->done = true;
-    bool awaited = look_up->resolver != NULL;
+    bool awaited = look_up->resolver != nullptr;
     if (awaited) {
         (void)uv_async_send(&look_up->resolver->bell); /* the mutex keeps the handle open */
     }
@@ -109,7 +109,7 @@ static void *run(void *ctx)
     if (!awaited) {
         look_up_destroy(look_up);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* --- the loop's side */
@@ -118,7 +118,7 @@ static void on_bell(uv_async_t *bell)
 {
     struct resolver *resolver = bell->data;
     struct look_up *look_up = resolver->look_up;
-    CHECK(look_up != NULL); /* each lookup signals exactly once */
+    CHECK(look_up != nullptr); /* each lookup signals exactly once */
     struct address found[RESOLVER_FOUND_MAX];
     (void)pthread_mutex_lock(&look_up->mutex);
     CHECK(look_up->done);
@@ -126,7 +126,7 @@ static void on_bell(uv_async_t *bell)
     unsigned count = take_addresses(look_up->addresses, look_up->endpoint.address.port, found);
     (void)pthread_mutex_unlock(&look_up->mutex);
     finish(look_up);
-    resolver->look_up = NULL;
+    resolver->look_up = nullptr;
     resolver->on_found(resolver->ctx, found, count,
                        code == 0 ? "it has no address" : gai_strerror(code));
 }
@@ -135,7 +135,7 @@ static unsigned take_addresses(const struct addrinfo *results, uint16_t port,
                                struct address out_found[RESOLVER_FOUND_MAX])
 {
     unsigned count = 0;
-    for (const struct addrinfo *at = results; at != NULL && count < RESOLVER_FOUND_MAX;
+    for (const struct addrinfo *at = results; at != nullptr && count < RESOLVER_FOUND_MAX;
          at = at->ai_next) {
         struct address address = {.v6 = at->ai_family == AF_INET6, .port = port};
         if (address.v6) {
@@ -156,14 +156,14 @@ static unsigned take_addresses(const struct addrinfo *results, uint16_t port,
 static void finish(struct look_up *look_up)
 {
     if (look_up->has_thread) {
-        (void)pthread_join(look_up->thread, NULL);
+        (void)pthread_join(look_up->thread, nullptr);
     }
     look_up_destroy(look_up);
 }
 
 static void look_up_destroy(struct look_up *look_up)
 {
-    if (look_up->addresses != NULL) {
+    if (look_up->addresses != nullptr) {
         freeaddrinfo(look_up->addresses);
     }
     (void)pthread_mutex_destroy(&look_up->mutex);

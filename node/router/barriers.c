@@ -184,7 +184,7 @@ static void set_grow(struct hold_set *set)
         cap *= 2;
     }
     *set = (struct hold_set){.slots = calloc(cap, sizeof *set->slots), .cap = cap};
-    CHECK(set->slots != NULL);
+    CHECK(set->slots != nullptr);
     for (uint32_t i = 0; i < old.cap; i++) {
         if (old.slots[i].count > 0) {
             *slot_of(set, old.slots[i].hash) = old.slots[i];

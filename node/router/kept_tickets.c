@@ -25,7 +25,7 @@ static struct kept_ticket *find(const struct kept_tickets *tickets, const struct
 {
     uint64_t hash = hash_of(op);
     struct tree_node *node = tree_find(&tickets->by_hash, slice_from(&hash, sizeof hash));
-    return node == NULL ? NULL : CONTAINER_OF(node, struct kept_ticket, node);
+    return node == nullptr ? nullptr : CONTAINER_OF(node, struct kept_ticket, node);
 }
 
 static void forget(struct kept_tickets *tickets, struct kept_ticket *ticket)
@@ -68,18 +68,18 @@ void kept_tickets_add(struct kept_tickets *tickets, const struct op *op, uint64_
 void kept_tickets_remove(struct kept_tickets *tickets, const struct op *op)
 {
     struct kept_ticket *ticket = find(tickets, op);
-    if (ticket != NULL) {
+    if (ticket != nullptr) {
         forget(tickets, ticket);
     }
 }
 
 bool kept_tickets_has(const struct kept_tickets *tickets, const struct op *op)
 {
-    return find(tickets, op) != NULL;
+    return find(tickets, op) != nullptr;
 }
 
 uint64_t kept_tickets_arrival(const struct kept_tickets *tickets, const struct op *op)
 {
     const struct kept_ticket *ticket = find(tickets, op);
-    return ticket != NULL ? ticket->arrival : 0;
+    return ticket != nullptr ? ticket->arrival : 0;
 }

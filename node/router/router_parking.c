@@ -35,7 +35,7 @@ static bool is_blocked(const struct router *router)
 static bool is_paced(const struct router *router, uint64_t now_ns)
 {
     const struct list *oldest = list_first(&router->parking.unread);
-    return oldest != NULL && has_urgent(router) && wants_room(router) &&
+    return oldest != nullptr && has_urgent(router) && wants_room(router) &&
            now_ns >= CONTAINER_OF_CONST(oldest, struct job, link)->replied_ns + ROUTER_UNREAD_NS;
 }
 
@@ -57,7 +57,7 @@ static void swap_origin(struct router *router)
     window_resume(&router->window, next.last);
     router->parking.busy_count++;
     struct list *link;
-    while ((link = list_pop(&router->parking.unread)) != NULL) {
+    while ((link = list_pop(&router->parking.unread)) != nullptr) {
         list_append(&router->answered_jobs, link);
     }
 }
@@ -109,5 +109,5 @@ struct parked_origin *parking_find(struct router *router, uint64_t origin)
             return &router->parking.origins[i];
         }
     }
-    return NULL;
+    return nullptr;
 }

@@ -50,7 +50,7 @@ void fair_renew(struct waiters *waiters, struct waiter *waiter)
 void fair_wake(struct waiters *waiters, struct queue *queue, struct slice owner,
                struct position position)
 {
-    for (struct waiter *waiter = fair_first_of(queue, owner); waiter != NULL;
+    for (struct waiter *waiter = fair_first_of(queue, owner); waiter != nullptr;
          waiter = if_owned_by(tree_next(&waiter->kin), owner)) {
         if (position_before(waiter->woken_at, position)) {
             waiter->woken_at = position;
@@ -61,7 +61,8 @@ void fair_wake(struct waiters *waiters, struct queue *queue, struct slice owner,
 
 void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position position)
 {
-    for (struct tree_node *node = tree_first(&queue->fair); node != NULL; node = tree_next(node)) {
+    for (struct tree_node *node = tree_first(&queue->fair); node != nullptr;
+         node = tree_next(node)) {
         struct waiter *waiter = CONTAINER_OF(node, struct waiter, kin);
         /* In another generation of the cluster, positions may be lower than those seen so far. */
         waiter->woken_at = position;
@@ -74,9 +75,9 @@ void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position
 struct waiter *fair_next(struct waiters *waiters)
 {
     struct list *link = list_first(&waiters->woken);
-    link = link != NULL ? link : list_first(&waiters->renewing);
-    if (link == NULL) {
-        return NULL;
+    link = link != nullptr ? link : list_first(&waiters->renewing);
+    if (link == nullptr) {
+        return nullptr;
     }
     struct waiter *waiter = CONTAINER_OF(link, struct waiter, ready);
     waiter->woken_at = (struct position){0}; /* its submission follows every wake-up so far */
@@ -103,8 +104,8 @@ static void wake_waiter(struct waiters *waiters, struct waiter *waiter)
 /* Returns the waiter of a node in a queue's tree `fair`, or NULL if it has another owner. */
 static struct waiter *if_owned_by(struct tree_node *node, struct slice owner)
 {
-    struct waiter *waiter = node == NULL ? NULL : CONTAINER_OF(node, struct waiter, kin);
-    bool owned =
-        waiter != NULL && slice_equal(slice_from(waiter->kin_name + 1, waiter->owner_len), owner);
-    return owned ? waiter : NULL;
+    struct waiter *waiter = node == nullptr ? nullptr : CONTAINER_OF(node, struct waiter, kin);
+    bool owned = waiter != nullptr &&
+                 slice_equal(slice_from(waiter->kin_name + 1, waiter->owner_len), owner);
+    return owned ? waiter : nullptr;
 }

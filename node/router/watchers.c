@@ -110,7 +110,7 @@ struct watchers *watchers_create(void)
 
 void watchers_destroy(struct watchers *watchers)
 {
-    if (watchers == NULL) {
+    if (watchers == nullptr) {
         return;
     }
     CHECK(watchers->stats.watchers == 0 && list_empty(&watchers->full));
@@ -211,7 +211,7 @@ struct watcher *watchers_add(struct watchers *watchers, struct watch_reader *rea
                              const struct watch *watch)
 {
     if (watchers->stats.watchers >= WATCHERS_MAX && !watch->peer) {
-        return NULL;
+        return nullptr;
     }
     struct watcher *watcher =
         xcalloc(1, sizeof *watcher + watch->ns.len + watch->prefix.len + watch->owner.len);
@@ -223,7 +223,7 @@ struct watcher *watchers_add(struct watchers *watchers, struct watch_reader *rea
     watcher->stream = watch->stream;
     watcher->at = watchers->next;
     watcher->from_index = watchers->last_index + 1;
-    if (watch->from != NULL) {
+    if (watch->from != nullptr) {
         bool known = watch->from->index >= watchers->since_index &&
                      watch_cluster_equal(&watch->from->cluster, &watchers->cluster);
         watcher->at = known ? entry_find(watchers, watch->from->index) : 0;
@@ -248,7 +248,7 @@ void watchers_remove(struct watchers *watchers, struct watcher *watcher)
 void watchers_leave(struct watchers *watchers, struct watch_reader *reader)
 {
     struct list *link;
-    while ((link = list_first(&reader->watchers)) != NULL) {
+    while ((link = list_first(&reader->watchers)) != nullptr) {
         watchers_remove(watchers, CONTAINER_OF(link, struct watcher, of_reader));
     }
     list_remove(&reader->full);
@@ -302,7 +302,7 @@ enum watch_step watchers_next(struct watchers *watchers, uint64_t now_ns,
     }
     uint32_t budget = LOOK_MAX;
     struct list *link;
-    while ((link = list_first(&watchers->busy)) != NULL) {
+    while ((link = list_first(&watchers->busy)) != nullptr) {
         struct watcher *watcher = CONTAINER_OF(link, struct watcher, link);
         list_remove(link);
         if (watcher->reader->slow || list_linked(&watcher->reader->full)) {
@@ -331,7 +331,7 @@ enum watch_step watchers_next(struct watchers *watchers, uint64_t now_ns,
 uint64_t watchers_next_timer_ns(const struct watchers *watchers)
 {
     const struct list *link = list_first(&watchers->full);
-    return link == NULL
+    return link == nullptr
                ? UINT64_MAX
                : CONTAINER_OF_CONST(link, struct watch_reader, full)->full_ns + WATCHERS_TIMEOUT_NS;
 }
@@ -391,7 +391,7 @@ static struct history_entry *entry_create(uint64_t index, const struct changes *
  * absent. */
 static struct slice keep_name(uint8_t **names, struct slice name)
 {
-    if (name.base == NULL) {
+    if (name.base == nullptr) {
         return name;
     }
     uint8_t *base = *names;
@@ -424,7 +424,7 @@ static void forget_first(struct watchers *watchers)
     watchers->stats.history -= (*slot)->count;
     watchers->stats.history_len -= (*slot)->len;
     free(*slot);
-    *slot = NULL;
+    *slot = nullptr;
 }
 
 /* Empties the history of changes. Also skips one running number, so that even a watcher that had
@@ -443,7 +443,7 @@ static void forget_all(struct watchers *watchers, uint64_t since_index)
 static void wake_idle(struct watchers *watchers)
 {
     struct list *link;
-    while ((link = list_pop(&watchers->idle)) != NULL) {
+    while ((link = list_pop(&watchers->idle)) != nullptr) {
         list_append(&watchers->busy, link);
     }
 }
@@ -476,9 +476,9 @@ static uint32_t look(struct watchers *watchers, struct watcher *watcher, uint32_
 
 static bool is_for(const struct watcher *watcher, const struct change *change)
 {
-    return (watcher->ns.base == NULL || slice_equal(change->ns, watcher->ns)) &&
+    return (watcher->ns.base == nullptr || slice_equal(change->ns, watcher->ns)) &&
            slice_starts_with(change->key, watcher->prefix) &&
-           (watcher->owner.base == NULL || slice_equal(change->owner, watcher->owner) ||
+           (watcher->owner.base == nullptr || slice_equal(change->owner, watcher->owner) ||
             slice_equal(change->previous_owner, watcher->owner));
 }
 

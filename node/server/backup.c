@@ -52,7 +52,7 @@ enum status backup_part(struct backup *backup, const struct proto_request *reque
         return STATUS_INVALID;
     }
     struct slice bytes = table_copy_bytes(backup->copy);
-    if (bytes.base == NULL && request->offset == 0) {
+    if (bytes.base == nullptr && request->offset == 0) {
         backup->used_ns = loop_now_ns(backup->context->loop);
         *out_part = (struct service_part){.snapshot = backup->number, .pending = true};
         return STATUS_OK;
@@ -99,7 +99,7 @@ static enum status begin(struct backup *backup, uint64_t index)
     if (backup->number != 0 && !backup->fetched && now_ns - backup->used_ns < PAUSE_NS) {
         return STATUS_BUSY;
     }
-    if (fsm == NULL || fsm_index(fsm) < index) { /* the leader answered the read */
+    if (fsm == nullptr || fsm_index(fsm) < index) { /* the leader answered the read */
         return keeps_table(backup->context) ? STATUS_HINDERED : STATUS_INVALID;
     }
     uint64_t number = 0;

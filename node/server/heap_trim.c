@@ -39,7 +39,7 @@ void heap_trim_turn(void *ctx, uint64_t now_ns)
 {
     struct heap_trim *trim = ctx;
     if (now_ns < trim->look_ns || trim->context->phase != NODE_PHASE_RUNNING ||
-        replica_fsm(trim->context->replica) == NULL) {
+        replica_fsm(trim->context->replica) == nullptr) {
         return;
     }
     trim->look_ns = now_ns + 100 * NS_PER_MS;

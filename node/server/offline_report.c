@@ -44,7 +44,7 @@ bool offline_report_print(const struct offline_report *report)
         print_value(field, report->json);
         printf("%s", report->json ? "" : "\n");
     }
-    if (report->nodes_name != NULL) {
+    if (report->nodes_name != nullptr) {
         print_nodes(report);
     }
     printf("%s", report->json ? "}\n" : "");
@@ -57,7 +57,7 @@ bool offline_report_refuse(bool json, enum status status, const char *why)
     const char *token = strstr(why, CONFIG_TOKEN_START);
     struct slice shown = slice_text(why);
     char cut[256];
-    if (token != NULL) {
+    if (token != nullptr) {
         (void)snprintf(cut, sizeof cut, "%.*sa join token does not belong here", (int)(token - why),
                        why);
         shown = slice_text(cut);

@@ -57,16 +57,17 @@ bool running_node_may_have_more_groups(const char *dir)
     char path[PROC_PATH_LEN];
     (void)snprintf(path, sizeof path, "/proc/%d/status", (int)find_pid(dir));
     FILE *status = fopen(path, "re"); /* no process has the pid 0 */
-    if (status == NULL) {
+    if (status == nullptr) {
         return true;
     }
-    char *line = NULL;
+    char *line = nullptr;
     size_t size = 0;
     bool has_more = false;
     while (getline(&line, &size, status) > 0) {
-        char *rest = strncmp(line, label, sizeof label - 1) == 0 ? line + sizeof label - 1 : NULL;
-        for (const char *word; (word = strsep(&rest, " \t\n")) != NULL;) {
-            gid_t gid = (gid_t)strtoul(word, NULL, 10);
+        char *rest =
+            strncmp(line, label, sizeof label - 1) == 0 ? line + sizeof label - 1 : nullptr;
+        for (const char *word; (word = strsep(&rest, " \t\n")) != nullptr;) {
+            gid_t gid = (gid_t)strtoul(word, nullptr, 10);
             has_more = has_more || (word[0] != '\0' && gid != getegid() && group_member(gid) == 0);
         }
     }
@@ -82,14 +83,14 @@ static pid_t find_pid(const char *dir)
     char path[PATH_MAX];
     (void)snprintf(path, sizeof path, "%s/lock", dir);
     FILE *lock = fopen(path, "re");
-    if (lock == NULL) {
+    if (lock == nullptr) {
         return 0;
     }
     char line[PROC_LINE_LEN];
     struct stat about;
-    bool is_read = fgets(line, sizeof line, lock) != NULL && fstat(fileno(lock), &about) == 0;
+    bool is_read = fgets(line, sizeof line, lock) != nullptr && fstat(fileno(lock), &about) == 0;
     (void)fclose(lock);
-    pid_t pid = is_read ? (pid_t)strtol(line, NULL, 10) : 0;
+    pid_t pid = is_read ? (pid_t)strtol(line, nullptr, 10) : 0;
     return pid > 0 && has_open(pid, &about) ? pid : 0;
 }
 
@@ -99,11 +100,11 @@ static bool has_open(pid_t pid, const struct stat *file)
     char path[PROC_PATH_LEN];
     (void)snprintf(path, sizeof path, "/proc/%d/fd", (int)pid);
     DIR *descriptors = opendir(path);
-    if (descriptors == NULL) {
+    if (descriptors == nullptr) {
         return false;
     }
     bool found = false;
-    for (const struct dirent *entry = readdir(descriptors); entry != NULL && !found;
+    for (const struct dirent *entry = readdir(descriptors); entry != nullptr && !found;
          entry = readdir(descriptors)) {
         struct stat about;
         found = fstatat(dirfd(descriptors), entry->d_name, &about, 0) == 0 &&
@@ -171,24 +172,24 @@ static bool scan_table(pid_t pid, const char *protocol, bool v6, const struct ad
     char path[PROC_PATH_LEN];
     (void)snprintf(path, sizeof path, "/proc/%d/net/%s%s", (int)pid, protocol, v6 ? "6" : "");
     FILE *table = fopen(path, "re");
-    if (table == NULL) {
+    if (table == nullptr) {
         return false;
     }
     char line[PROC_LINE_LEN];
-    while (fgets(line, sizeof line, table) != NULL) {
+    while (fgets(line, sizeof line, table) != nullptr) {
         const char *columns[COLUMN_INODE + 1] = {0};
-        char *rest = NULL;
+        char *rest = nullptr;
         for (size_t i = 0; i <= COLUMN_INODE; i++) {
-            columns[i] = strtok_r(i == 0 ? line : NULL, " ", &rest);
+            columns[i] = strtok_r(i == 0 ? line : nullptr, " ", &rest);
         }
         struct address bound;
-        if (columns[COLUMN_INODE] == NULL ||
+        if (columns[COLUMN_INODE] == nullptr ||
             (strcmp(protocol, "tcp") == 0 && strcmp(columns[COLUMN_STATE], STATE_LISTEN) != 0) ||
             !parse_proc_address(columns[COLUMN_ADDRESS], v6, &bound) ||
             !address_overlaps(&bound, wanted)) {
             continue;
         }
-        struct stat about = {.st_ino = strtoull(columns[COLUMN_INODE], NULL, 10)};
+        struct stat about = {.st_ino = strtoull(columns[COLUMN_INODE], nullptr, 10)};
         bool is_own = has_open(pid, &about);
         overlaps->own = overlaps->own || is_own;
         overlaps->own_exact = overlaps->own_exact || (is_own && address_equal(&bound, wanted));
@@ -206,11 +207,11 @@ static bool parse_proc_address(const char *text, bool v6, struct address *out_ad
         return false;
     }
     *out_address =
-        (struct address){.v6 = v6, .port = (uint16_t)strtoul(text + 8 * words + 1, NULL, 16)};
+        (struct address){.v6 = v6, .port = (uint16_t)strtoul(text + 8 * words + 1, nullptr, 16)};
     for (size_t i = 0; i < words; i++) {
         char digits[9] = "";
         memcpy(digits, text + 8 * i, 8);
-        uint32_t word = (uint32_t)strtoul(digits, NULL, 16);
+        uint32_t word = (uint32_t)strtoul(digits, nullptr, 16);
         memcpy(out_address->ip + 4 * i, &word, sizeof word);
     }
     return true;

@@ -24,15 +24,15 @@ static uint16_t *bucket_of(struct answer *answer, struct slice key, struct slice
 struct why_row *answer_find(struct answer *answer, struct slice key, struct slice owner,
                             const struct why_row *previous)
 {
-    uint16_t link =
-        previous != NULL ? answer->next[previous - answer->rows] : *bucket_of(answer, key, owner);
+    uint16_t link = previous != nullptr ? answer->next[previous - answer->rows]
+                                        : *bucket_of(answer, key, owner);
     for (; link != 0; link = answer->next[link - 1]) {
         struct why_row *row = &answer->rows[link - 1];
         if (slice_equal(row->owner, owner) && slice_equal(row->key, key)) {
             return row;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* True if two rows with the same key and owner are about one lease, wait or note. */
@@ -62,8 +62,8 @@ void answer_name(struct why_row *row, struct why_process process)
 
 void answer_add(struct answer *answer, const struct why_row *row)
 {
-    for (struct why_row *old = NULL;
-         (old = answer_find(answer, row->key, row->owner, old)) != NULL;) {
+    for (struct why_row *old = nullptr;
+         (old = answer_find(answer, row->key, row->owner, old)) != nullptr;) {
         if (is_same(old, row)) {
             answer_name(old, row->process);
             old->for_ms = max_u64(old->for_ms, row->for_ms);
@@ -102,8 +102,8 @@ static int compare_rows(const void *left, const void *right)
 /* Marks the waiters whose last attempt came before the grant of `lease` to their owner. */
 static void mark_granted(struct answer *answer, const struct why_row *lease, bool *is_granted)
 {
-    for (const struct why_row *row = NULL;
-         (row = answer_find(answer, lease->key, lease->owner, row)) != NULL;) {
+    for (const struct why_row *row = nullptr;
+         (row = answer_find(answer, lease->key, lease->owner, row)) != nullptr;) {
         is_granted[row - answer->rows] |= row->list == WHY_LIST_CONTENDERS &&
                                           lease->ago_ms + lease->for_ms < row->process.idle_ms;
     }

@@ -75,7 +75,7 @@ static uint64_t hash_of(const struct callers *callers, uint64_t hash, struct sli
 static struct record **find_record(struct callers *callers, uint64_t hash)
 {
     struct record **place = &callers->buckets[hash % BUCKETS];
-    while (*place != NULL && (*place)->hash != hash) {
+    while (*place != nullptr && (*place)->hash != hash) {
         place = &(*place)->next;
     }
     return place;
@@ -83,7 +83,7 @@ static struct record **find_record(struct callers *callers, uint64_t hash)
 
 static void drop_record(struct callers *callers, struct record *record)
 {
-    if (record != NULL) {
+    if (record != nullptr) {
         *find_record(callers, record->hash) = record->next;
         list_remove(&record->link);
         callers->lens[record->kind] -= record->len;
@@ -126,7 +126,7 @@ static struct record *put_record(struct callers *callers, uint64_t hash, enum ki
     struct record *record = xmalloc(len);
     struct record *old = *find_record(callers, hash);
     *record =
-        old != NULL
+        old != nullptr
             ? *old
             : (struct record){.hash = hash, .since_ns = call->now_ns, .token_min = UINT64_MAX};
     drop_record(callers, old);
@@ -146,7 +146,7 @@ static struct record *put_record(struct callers *callers, uint64_t hash, enum ki
         memcpy(record->names + at, op->permits[i].key.base, op->permits[i].key.len);
     }
     record->len = len;
-    record->next = NULL;
+    record->next = nullptr;
     *find_record(callers, hash) = record;
     list_init(&record->link);
     callers->lens[record->kind] += len;
@@ -170,7 +170,7 @@ struct callers *callers_create(struct lease_log *log, uint64_t seed)
 void callers_destroy(struct callers *callers)
 {
     for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
-        for (struct list *link; (link = list_pop(&callers->lists[kind])) != NULL;) {
+        for (struct list *link; (link = list_pop(&callers->lists[kind])) != nullptr;) {
             free(CONTAINER_OF(link, struct record, link));
         }
     }
@@ -239,7 +239,7 @@ static struct record *put_wait(struct callers *callers, uint64_t hash, const str
 void callers_begin(struct callers *callers, const struct seen_call *call)
 {
     const struct op *op = &call->request->op;
-    if (call->process != NULL && call->request->wait_ms > 0) {
+    if (call->process != nullptr && call->request->wait_ms > 0) {
         uint64_t hash = hash_of_wait(callers, op->ns, op->keys[0].key, op->owner);
         /* The caller no longer polls by reads, and must not count as two waiters. */
         drop_record(callers, *find_record(callers, hash ^ call->process->id));
@@ -258,10 +258,10 @@ static void end_attempt(struct callers *callers, const struct seen_call *call,
                         const struct proto_reply *reply)
 {
     const struct op *op = &call->request->op;
-    const struct outcome *outcome = reply != NULL && reply->outcome_count == 1
+    const struct outcome *outcome = reply != nullptr && reply->outcome_count == 1
                                         ? &reply->outcomes[0].outcome
                                         : &(struct outcome){0};
-    bool is_over = reply == NULL || outcome->token != 0 || op->kind == OP_KIND_WITHDRAW;
+    bool is_over = reply == nullptr || outcome->token != 0 || op->kind == OP_KIND_WITHDRAW;
     if (is_over ? callers->lens[KIND_WAIT] == 0
                 : reply->status != STATUS_OK && call->request->wait_ms == 0) {
         return;
@@ -272,17 +272,17 @@ static void end_attempt(struct callers *callers, const struct seen_call *call,
     uint64_t by_process = by_owner ^ call->process->id;
     uint64_t hash = op->redis || op->kind == 0 ? by_process : by_owner;
     struct record *wait = *find_record(callers, hash);
-    if (wait != NULL && wait->count > 0 && call->request->wait_ms > 0) {
+    if (wait != nullptr && wait->count > 0 && call->request->wait_ms > 0) {
         wait->count--;
     }
     /* Some clients draw a new owner for each attempt. So until an owner comes again, one record
      * stands for all attempts of the client. */
     bool polls =
         op->redis || (op->kind != 0 && call->request->wait_ms == 0 && !call->request->stay);
-    bool is_new_owner = polls && wait == NULL && !is_over;
+    bool is_new_owner = polls && wait == nullptr && !is_over;
     if (!is_over) {
         put_wait(callers, hash, call, outcome->blocked.key)->is_hidden = is_new_owner;
-    } else if (wait == NULL || wait->count == 0) {
+    } else if (wait == nullptr || wait->count == 0) {
         drop_record(callers, wait);
     }
     if (hash == by_owner) { /* the caller no longer polls by reads */
@@ -332,7 +332,7 @@ static const struct record *find_holder(struct callers *callers, uint64_t token)
 {
     size_t slot = token % TOKEN_SLOTS;
     const struct record *holder = *find_record(callers, callers->renewed_by[slot] ^ token);
-    return holder != NULL ? holder : *find_record(callers, callers->granted_to[slot] ^ token);
+    return holder != nullptr ? holder : *find_record(callers, callers->granted_to[slot] ^ token);
 }
 
 /* Notes what a write says about its holder, apart from the number of leases. */
@@ -371,7 +371,7 @@ static void end_write(struct callers *callers, const struct seen_call *call,
     hash = op->redis ? hash_of(callers, hash, key) : hash; /* many locks have the value "1" */
     struct record *record = *find_record(callers, hash);
     if (has_token || bulk_kind == OP_KIND_RENEW_ALL) {
-        if (record == NULL || record->count == 0 || (op->redis && granted > 0)) {
+        if (record == nullptr || record->count == 0 || (op->redis && granted > 0)) {
             record = put_record(callers, hash, KIND_HOLDER, call, slice_text(""));
             record->since_ns = record->until_ns = call->now_ns;
             record->is_logged = false;
@@ -391,12 +391,12 @@ static void end_write(struct callers *callers, const struct seen_call *call,
         see_holder(callers, record, call->now_ns);
         return;
     }
-    if (record != NULL) {
+    if (record != nullptr) {
         see_write(record, op, false, is_lost);
     }
     /* Redis's DEL needs no value, so only the connection tells the holder from an operator. */
     bool is_del = op->redis && op->kind == OP_KIND_RELEASE && op->keys[0].has_if_token;
-    if (released > 0 && record != NULL &&
+    if (released > 0 && record != nullptr &&
         (!is_del || strcmp(record->process.address, call->process->address) == 0)) {
         record->count = (uint32_t)sub_or_zero_u64(record->count, released);
         see_holder(callers, record, call->now_ns);
@@ -412,7 +412,7 @@ static void end_write(struct callers *callers, const struct seen_call *call,
 void callers_end(struct callers *callers, const struct seen_call *call,
                  const struct proto_reply *reply)
 {
-    if (call->process == NULL) {
+    if (call->process == nullptr) {
         return;
     }
     const struct op *op = &call->request->op;
@@ -421,7 +421,7 @@ void callers_end(struct callers *callers, const struct seen_call *call,
                                (op->redis && op->reestablish))) {
         end_attempt(callers, call, reply);
     }
-    if (op->kind != 0 && op->ns.len > 0 && reply != NULL && reply->status == STATUS_OK) {
+    if (op->kind != 0 && op->ns.len > 0 && reply != nullptr && reply->status == STATUS_OK) {
         end_write(callers, call, reply);
     }
 }
@@ -563,15 +563,16 @@ void callers_report(struct callers *callers, struct answer *answer)
     struct report report = {.answer = answer};
     for (uint32_t i = 0; i < answer->count; i++) {
         struct why_row *row = &answer->rows[i];
-        const struct record *record = NULL;
+        const struct record *record = nullptr;
         if (row->token != 0) {
             link_lease(callers, &report, i);
             record = find_holder(callers, row->token);
         } else if (row->list == WHY_LIST_CONTENDERS) {
             record = *find_record(callers, hash_of_wait(callers, ns, row->key, row->owner));
-            record = record != NULL && record->has_ticket && record->count == 0 ? record : NULL;
+            record =
+                record != nullptr && record->has_ticket && record->count == 0 ? record : nullptr;
         }
-        if (record != NULL && slice_equal(record->ns, ns) &&
+        if (record != nullptr && slice_equal(record->ns, ns) &&
             slice_equal(record->owner, row->owner)) {
             answer_name(row, row_of(record, answer->node, answer->now_ns).process);
         }

@@ -42,13 +42,13 @@ struct ends *ends_create(uint64_t now_ns)
         buf_init(&ends->losses.halves[i], MIB);
         buf_init(&ends->releases.halves[i], MIB);
     }
-    ends_add(ends, NULL, NULL, now_ns);
+    ends_add(ends, nullptr, nullptr, now_ns);
     return ends;
 }
 
 void ends_destroy(struct ends *ends)
 {
-    for (unsigned i = 0; ends != NULL && i < 2; i++) {
+    for (unsigned i = 0; ends != nullptr && i < 2; i++) {
         buf_deinit(&ends->losses.halves[i]);
         buf_deinit(&ends->releases.halves[i]);
     }
@@ -86,7 +86,7 @@ static void ring_add(struct ring *ring, struct record *record, const struct slic
 void ends_add(struct ends *ends, const struct changes *changes, struct lease_log *log,
               uint64_t now_ns)
 {
-    if (changes == NULL) {
+    if (changes == nullptr) {
         ends->losses.known_ns = ends->releases.known_ns = now_ns;
         return;
     }
@@ -112,7 +112,7 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
         ring_add(is_loss ? &ends->losses : &ends->releases, &record, names);
         bool is_notable = (is_loss || change.ended.held_ms >= LEASE_LOG_LONG_MS) &&
                           !routine_explains_end(&ends->routine, &change);
-        if (log != NULL && (is_notable || log->mode == LEASE_LOG_MODE_ALL) &&
+        if (log != nullptr && (is_notable || log->mode == LEASE_LOG_MODE_ALL) &&
             lease_log_admit(log, reason)) {
             lease_log_write(log, reason, change.ns, slice_text(""), row_of(&record, names, now_ns));
         }
@@ -121,13 +121,13 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
 
 bool ends_saw_release(const struct ends *ends, uint64_t token)
 {
-    return ends != NULL && ends->released_tokens[token % RELEASED_SLOTS] == token;
+    return ends != nullptr && ends->released_tokens[token % RELEASED_SLOTS] == token;
 }
 
 bool ends_saw_expiry(const struct ends *ends, struct slice ns, struct slice owner,
                      uint64_t since_ns)
 {
-    if (ends == NULL) {
+    if (ends == nullptr) {
         return false;
     }
     uint64_t tag = owner_tag(ns, owner);

@@ -17,7 +17,8 @@ static void write_line(struct lease_log *log, unsigned cause, struct log_field *
 
 bool lease_log_admit(struct lease_log *log, unsigned cause)
 {
-    return log->log != NULL && log->mode != LEASE_LOG_MODE_OFF && ++log->counts[cause] <= LINES_MAX;
+    return log->log != nullptr && log->mode != LEASE_LOG_MODE_OFF &&
+           ++log->counts[cause] <= LINES_MAX;
 }
 
 void lease_log_write(struct lease_log *log, unsigned cause, struct slice ns, struct slice permits,

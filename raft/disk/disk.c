@@ -155,7 +155,7 @@ static void on_trace(struct raft_tracer *tracer, int type, const void *info)
     } else if (type == RAFT_TRACER_DIAGNOSTIC) {
         const struct raft_tracer_info *diagnostic = info;
         const struct trace_place *place = trace_place_find(diagnostic);
-        if (place != NULL) {
+        if (place != nullptr) {
             take_trace(disk, place, diagnostic->diagnostic.message);
         }
     }
@@ -233,7 +233,7 @@ static void on_work(uv_work_t *work)
 
 static void disk_report(struct disk *disk, const char *line)
 {
-    if (disk->options.on_report != NULL) {
+    if (disk->options.on_report != nullptr) {
         disk->options.on_report(disk->options.ctx, line);
     }
 }
@@ -386,8 +386,8 @@ static void time_work(struct disk *disk, uint64_t now_ns, bool append_waits)
     const bool busy[DISK_WORK_COUNT] = {
         [DISK_WORK_SEGMENT] = append_waits && disk->log_ticket == 0 && !disk_low(disk),
         [DISK_WORK_SNAPSHOT_STORE] =
-            disk->put_outer != NULL && disk_task_failure(disk, DISK_TASK_SNAPSHOT) == NULL,
-        [DISK_WORK_SNAPSHOT_READ] = disk->snapshot_read != NULL,
+            disk->put_outer != nullptr && disk_task_failure(disk, DISK_TASK_SNAPSHOT) == nullptr,
+        [DISK_WORK_SNAPSHOT_READ] = disk->snapshot_read != nullptr,
         [DISK_WORK_TRUNCATE] = disk->cutting,
         [DISK_WORK_UPKEEP] = disk->job != JOB_NONE && disk->probe_ticket == 0,
         [DISK_WORK_SCAN] = disk_watch_scanning(disk->watch),
@@ -395,8 +395,8 @@ static void time_work(struct disk *disk, uint64_t now_ns, bool append_waits)
     if (disk_pace_tick(disk->pace, now_ns, busy)) {
         const char *problem = disk_pace_problem(disk->pace);
         struct disk_detail line;
-        disk_say(&line, "the disk is %s%s", problem != NULL ? "slow: " : "no longer slow",
-                 problem != NULL ? problem : "");
+        disk_say(&line, "the disk is %s%s", problem != nullptr ? "slow: " : "no longer slow",
+                 problem != nullptr ? problem : "");
         disk_report(disk, line.text);
     }
 }
@@ -413,7 +413,8 @@ void disk_tick(struct disk *disk, uint64_t now_ns, bool append_waits)
         disk->behind_since_ns = now_ns;
     }
     /* Entries or a snapshot wait for work that may take long on a healthy disk too. */
-    bool stores = disk->put_outer != NULL && disk_task_failure(disk, DISK_TASK_SNAPSHOT) == NULL;
+    bool stores =
+        disk->put_outer != nullptr && disk_task_failure(disk, DISK_TASK_SNAPSHOT) == nullptr;
     bool probe = (append_waits || stores) && disk->log_ticket == 0;
     if (disk->job != JOB_NONE) {
         if (probe && disk->probe_ticket == 0) {
@@ -456,7 +457,7 @@ void disk_note_mark(struct disk *disk, enum disk_mark mark, bool set)
 
 bool disk_is_marking(struct disk *disk)
 {
-    return is_mark_due(disk) || disk->job == JOB_MARK || disk_failure(disk) != NULL;
+    return is_mark_due(disk) || disk->job == JOB_MARK || disk_failure(disk) != nullptr;
 }
 
 uint64_t disk_oldest_write(const struct disk *disk)
@@ -490,7 +491,7 @@ bool disk_slow(const struct disk *disk)
 
 const char *disk_slow_work(const struct disk *disk)
 {
-    return disk->started ? disk_pace_problem(disk->pace) : NULL;
+    return disk->started ? disk_pace_problem(disk->pace) : nullptr;
 }
 
 bool disk_has_reserve(const struct disk *disk)
@@ -500,13 +501,13 @@ bool disk_has_reserve(const struct disk *disk)
 
 const char *disk_task_failure(const struct disk *disk, enum disk_task task)
 {
-    return disk->started ? disk_retries_text(disk->retries, task) : NULL;
+    return disk->started ? disk_retries_text(disk->retries, task) : nullptr;
 }
 
 const char *disk_snapshot_lost(struct disk *disk, raft_index index)
 {
     const char *why = disk->snapshot_loss;
-    disk->snapshot_loss = NULL;
+    disk->snapshot_loss = nullptr;
     disk->snapshot_index = index;
     return why;
 }
@@ -575,7 +576,7 @@ static void make_room_to_start(struct disk *disk)
 static void make_path_absolute(struct disk *disk)
 {
     char path[PATH_MAX];
-    if (disk->dir[0] != '/' && realpath(disk->dir, path) != NULL &&
+    if (disk->dir[0] != '/' && realpath(disk->dir, path) != nullptr &&
         strlen(path) < PATH_LEN_MAX / 2) {
         memcpy(disk->dir, path, strlen(path) + 1);
     }
@@ -585,7 +586,7 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
                        const struct disk_options *options, struct raft_io **out_io,
                        struct disk_detail *out_detail)
 {
-    CHECK(!disk->started && options->on_failure != NULL);
+    CHECK(!disk->started && options->on_failure != nullptr);
     make_path_absolute(disk);
     char path[PATH_LEN_MAX + 8];
     disk_raft_path(disk, path);
@@ -600,7 +601,7 @@ enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
         .close = transport_close,
     };
     disk->watch = disk_watch_create(disk);
-    if (disk->watch == NULL) {
+    if (disk->watch == nullptr) {
         return disk_failed(out_detail, "open", path);
     }
     int code = raft_uv_init(&disk->io, loop, path, &disk->transport);
@@ -668,7 +669,7 @@ static void on_async_closed(uv_handle_t *handle)
     disk_retries_destroy(disk->retries);
     disk_pace_destroy(disk->pace);
     disk_free(disk);
-    if (cb != NULL) {
+    if (cb != nullptr) {
         cb(ctx);
     }
 }
@@ -684,7 +685,7 @@ static void on_timer_closed(uv_handle_t *handle)
  * handles. */
 static void disk_continue_close(struct disk *disk)
 {
-    if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != NULL ||
+    if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != nullptr ||
         disk->reader_count > 0 || disk->term.ticket != 0 || disk_watch_scanning(disk->watch)) {
         return;
     }
@@ -714,7 +715,7 @@ void disk_close(struct disk *disk, disk_close_cb cb, void *ctx)
     CHECK(!disk->closing);
     if (!disk->started) {
         disk_free(disk);
-        if (cb != NULL) {
+        if (cb != nullptr) {
             cb(ctx);
         }
         return;

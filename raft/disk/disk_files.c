@@ -101,7 +101,7 @@ static enum status lock_take(struct disk *disk, struct disk_detail *detail)
         if (read_start(disk->lock_fd, text, sizeof(text) - 1) < 0) {
             return disk_failed(detail, "read", "lock");
         }
-        long pid = strtol(text, NULL, 10);
+        long pid = strtol(text, nullptr, 10);
         disk_say(detail, "%s: in use by pid %ld%s", disk->dir, pid,
                  pid == (long)getpid()
                      ? " (this process); if its node has failed, restart the process"
@@ -166,10 +166,10 @@ static bool hex_decode(const char *text, uint8_t *out_bytes, size_t len)
 static void initial_voters_decode(const char *text, uint64_t out_ids[DISK_INITIAL_VOTERS_MAX])
 {
     static const char field[] = "\nfounder=";
-    for (size_t idx = 0; idx < DISK_INITIAL_VOTERS_MAX && (text = strstr(text, field)) != NULL;
+    for (size_t idx = 0; idx < DISK_INITIAL_VOTERS_MAX && (text = strstr(text, field)) != nullptr;
          idx++) {
         text += sizeof field - 1;
-        out_ids[idx] = strtoull(text, NULL, 10);
+        out_ids[idx] = strtoull(text, nullptr, 10);
     }
 }
 
@@ -235,11 +235,11 @@ static enum status expect_no_log(const struct disk *disk, struct disk_detail *de
     char path[PATH_LEN_MAX + 8];
     disk_raft_path(disk, path);
     DIR *dir = opendir(path);
-    if (dir == NULL) {
+    if (dir == nullptr) {
         return errno == ENOENT ? STATUS_OK : disk_failed(detail, "open", path);
     }
     errno = 0;
-    for (struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+    for (struct dirent *entry = readdir(dir); entry != nullptr; entry = readdir(dir)) {
         if (entry->d_name[0] != '.') {
             disk_say(detail, "identity: missing, but there is a log: raft/%s", entry->d_name);
             status = STATUS_CORRUPT;
@@ -338,13 +338,13 @@ static int closed_end(struct disk *disk, uint64_t *out_end)
     char path[PATH_LEN_MAX + 8];
     disk_raft_path(disk, path);
     DIR *dir = opendir(path);
-    if (dir == NULL) {
+    if (dir == nullptr) {
         atomic_store(&disk->segment_closed, true); /* try again with the next write */
         return 0;
     }
     uint64_t end = 0;
     errno = 0;
-    for (struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+    for (struct dirent *entry = readdir(dir); entry != nullptr; entry = readdir(dir)) {
         unsigned long long first;
         unsigned long long last;
         int used = 0;
@@ -540,7 +540,7 @@ enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
     } else {
         return disk_failed(out_detail, "remove", name);
     }
-    int code = strchr(name, '/') != NULL ? sync_raft_dir(disk) : fsync(disk->dir_fd);
+    int code = strchr(name, '/') != nullptr ? sync_raft_dir(disk) : fsync(disk->dir_fd);
     return code == 0 ? STATUS_OK : disk_failed(out_detail, "sync the directory of", name);
 }
 
@@ -736,5 +736,5 @@ const char *disk_failure(struct disk *disk)
     uv_mutex_lock(&disk->failure_mutex);
     bool has_failed = disk->failure_met;
     uv_mutex_unlock(&disk->failure_mutex);
-    return has_failed ? disk->failure_text : NULL;
+    return has_failed ? disk->failure_text : nullptr;
 }

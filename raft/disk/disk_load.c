@@ -81,7 +81,7 @@ __attribute__((used)) int on_list(struct raft_io **uv, void **snapshots, size_t 
 {
     struct disk *disk = disk_of_backend(uv);
     if (real_list(uv, snapshots, snapshot_count, segments, segment_count, errmsg) == 0) {
-        if (disk_failure(disk) == NULL) {
+        if (disk_failure(disk) == nullptr) {
             return 0;
         }
         raft_free(*snapshots);
@@ -89,8 +89,8 @@ __attribute__((used)) int on_list(struct raft_io **uv, void **snapshots, size_t 
     }
     /* Also after an earlier failure: this blocks a pool thread, whose error libraft would drop. */
     disk_fail(disk, "listing raft/ failed", errmsg);
-    *snapshots = NULL;
-    *segments = NULL;
+    *snapshots = nullptr;
+    *segments = nullptr;
     (void)snprintf(errmsg, RAFT_ERRMSG_BUF_SIZE, "%.255s", disk_failure(disk));
     return RAFT_IOERR;
 }
@@ -100,7 +100,7 @@ __attribute__((used)) int on_load(struct raft_io **uv, struct snapshot_info *inf
                                   struct raft_snapshot *snapshot, char *errmsg)
 {
     struct disk *disk = disk_of_backend(uv);
-    if (disk_failure(disk) == NULL) {
+    if (disk_failure(disk) == nullptr) {
         raft_configuration_init(&snapshot->configuration);
         if (real_load(uv, info, snapshot, errmsg) == 0) {
             return 0;

@@ -49,13 +49,13 @@ enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_de
     name_inside(&disk->owner, own);
     disk_raft_path(disk, path);
     DIR *dir = opendir(path);
-    if (dir == NULL) {
+    if (dir == nullptr) {
         return disk_failed(out_detail, "open", path);
     }
     enum status status = STATUS_OK;
     bool has_own = false;
     errno = 0;
-    for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+    for (const struct dirent *entry = readdir(dir); entry != nullptr; entry = readdir(dir)) {
         if (strcmp(entry->d_name, own) == 0) {
             has_own = true;
         } else if (strncmp(entry->d_name, PREFIX, strlen(PREFIX)) == 0) {

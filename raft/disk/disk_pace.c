@@ -70,7 +70,7 @@ bool disk_pace_tick(struct disk_pace *pace, uint64_t now_ns, const bool busy[DIS
         pace->score = 0;
     }
     pace->writes_slow = pace->score == SCORE_MAX || (pace->writes_slow && pace->score > 0);
-    bool had_problem = disk_pace_problem(pace) != NULL;
+    bool had_problem = disk_pace_problem(pace) != nullptr;
     pace->problem[0] = '\0';
     for (unsigned work = 0; work < DISK_WORK_COUNT; work++) {
         pace->busy_ns[work] = busy[work] ? pace->busy_ns[work] + step_ns : 0;
@@ -83,7 +83,7 @@ bool disk_pace_tick(struct disk_pace *pace, uint64_t now_ns, const bool busy[DIS
         (void)snprintf(pace->problem, sizeof pace->problem, "writes to the log take %" PRIu64 " ms",
                        ns_to_ms_floor(pace->slow_write_ns));
     }
-    return had_problem != (disk_pace_problem(pace) != NULL);
+    return had_problem != (disk_pace_problem(pace) != nullptr);
 }
 
 bool disk_pace_is_slow(const struct disk_pace *pace)
@@ -93,5 +93,5 @@ bool disk_pace_is_slow(const struct disk_pace *pace)
 
 const char *disk_pace_problem(const struct disk_pace *pace)
 {
-    return pace->problem[0] != '\0' ? pace->problem : NULL;
+    return pace->problem[0] != '\0' ? pace->problem : nullptr;
 }

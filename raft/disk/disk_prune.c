@@ -35,7 +35,7 @@ static void on_put_done(struct raft_io_snapshot_put *put, int status)
 {
     struct disk *disk = put->data;
     struct raft_io_snapshot_put *outer = disk->put_outer;
-    disk->put_outer = NULL;
+    disk->put_outer = nullptr;
     if (status == RAFT_IOERR && !disk->put_installs && atomic_load(&disk->put_retained_old)) {
         status = 0;
     }
@@ -57,7 +57,7 @@ static int disk_snapshot_put(struct raft_io *io, unsigned trailing,
                              raft_io_snapshot_put_cb cb)
 {
     struct disk *disk = CONTAINER_OF(io, struct disk, io);
-    CHECK(disk->put_outer == NULL);
+    CHECK(disk->put_outer == nullptr);
     disk->put_outer = req;
     req->cb = cb;
     disk->put.data = disk;
@@ -69,7 +69,7 @@ static int disk_snapshot_put(struct raft_io *io, unsigned trailing,
     unsigned retained = disk->put_installs ? 0 : UINT_MAX;
     int code = disk->raft_snapshot_put(io, retained, &disk->put, snapshot, on_put_done);
     if (code != 0) {
-        disk->put_outer = NULL;
+        disk->put_outer = nullptr;
     }
     return code;
 }

@@ -63,7 +63,7 @@ static void on_close_done(uv_work_t *work, int status)
 
 void disk_reader_destroy(struct disk_reader *reader)
 {
-    if (reader == NULL) {
+    if (reader == nullptr) {
         return;
     }
     reader->is_destroyed = true;

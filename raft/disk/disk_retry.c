@@ -47,7 +47,7 @@ void disk_retries_fail(struct disk_retries *retries, enum disk_task task, const 
 
 void disk_retries_succeed(struct disk_retries *retries, enum disk_task task)
 {
-    if (disk_retries_text(retries, task) != NULL) {
+    if (disk_retries_text(retries, task) != nullptr) {
         struct disk_detail line;
         disk_say(&line, "%s works again", task_names[task]);
         retries->failures[task].text[0] = '\0';
@@ -58,12 +58,12 @@ void disk_retries_succeed(struct disk_retries *retries, enum disk_task task)
 const char *disk_retries_text(const struct disk_retries *retries, enum disk_task task)
 {
     const char *text = retries->failures[task].text;
-    return text[0] != '\0' ? text : NULL;
+    return text[0] != '\0' ? text : nullptr;
 }
 
 static void log_line(const struct disk_retries *retries, const struct disk_detail *line)
 {
-    if (retries->options->on_report != NULL) {
+    if (retries->options->on_report != nullptr) {
         retries->options->on_report(retries->options->ctx, line->text);
     }
 }

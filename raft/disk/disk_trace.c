@@ -41,7 +41,7 @@ const struct trace_place *trace_place_find(const struct raft_tracer_info *info)
 {
     const char *path = info->diagnostic.file;
     const char *slash = strrchr(path, '/');
-    const char *file = slash == NULL ? path : slash + 1;
+    const char *file = slash == nullptr ? path : slash + 1;
     for (size_t idx = 0; idx < sizeof(places) / sizeof(places[0]); idx++) {
         /* For a call that spans two lines, gcc reports the first line and clang the last. */
         int behind = info->diagnostic.line - places[idx].line;
@@ -49,5 +49,5 @@ const struct trace_place *trace_place_find(const struct raft_tracer_info *info)
             return &places[idx];
         }
     }
-    return NULL;
+    return nullptr;
 }

@@ -43,8 +43,8 @@ static thread_local struct disk *cut_disk;
 static void end_call(int code, const char *why)
 {
     struct disk *disk = cut_disk;
-    cut_disk = NULL;
-    if (code != 0 && disk != NULL) {
+    cut_disk = nullptr;
+    if (code != 0 && disk != nullptr) {
         disk_fail(disk, "truncating the log failed", why);
     }
 }
@@ -77,8 +77,8 @@ void disk_cut_end(struct disk *disk)
 {
     disk->cutting = false;
     raft_io_close_cb cb = disk->close_waits;
-    if (cb != NULL) {
-        disk->close_waits = NULL;
+    if (cb != nullptr) {
+        disk->close_waits = nullptr;
         disk->raft_close(&disk->io, cb);
     }
 }
@@ -122,11 +122,11 @@ __attribute__((used)) int on_scan(uv_loop_t *loop, uv_fs_t *request, const char 
                                   uv_fs_cb cb)
 {
     struct disk_detail why;
-    if (cut_disk != NULL &&
+    if (cut_disk != nullptr &&
         disk_segments_remove(cut_disk, cut_disk->barriers.cut_index, 0, &why) != STATUS_OK) {
         end_call(UV_EIO, why.text);
         return UV_EIO;
     }
-    cut_disk = NULL;
+    cut_disk = nullptr;
     return real_scan(loop, request, path, flags, cb); /* disk_load.c reports a failure */
 }

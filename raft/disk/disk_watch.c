@@ -82,10 +82,10 @@ static bool is_open_segment_cut(struct disk_watch *watch, const char *name);
 
 struct disk_watch *disk_watch_create(struct disk *disk)
 {
-    CHECK(disk->loop != NULL);
+    CHECK(disk->loop != nullptr);
     int raft_fd = openat(disk->dir_fd, "raft", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (raft_fd < 0) {
-        return NULL;
+        return nullptr;
     }
     struct disk_watch *watch = xcalloc(1, sizeof *watch);
     watch->disk = disk;
@@ -220,16 +220,16 @@ static bool still_named(struct disk_watch *watch, const char *name, int fd)
     (void)snprintf(path, sizeof path, "%s/%s", watch->disk->dir, name);
     struct stat named;
     struct stat opened;
-    const char *loss = NULL;
+    const char *loss = nullptr;
     if (stat(path, &named) != 0 || fstat(fd, &opened) != 0) {
-        loss = is_gone(errno) ? "removed or renamed" : NULL;
+        loss = is_gone(errno) ? "removed or renamed" : nullptr;
     } else if (named.st_dev != opened.st_dev || named.st_ino != opened.st_ino) {
         loss = "replaced";
     }
-    if (loss != NULL) {
+    if (loss != nullptr) {
         disk_say(&watch->scan.loss, "%.300s was %s", path, loss);
     }
-    return loss == NULL;
+    return loss == nullptr;
 }
 
 /* Checks that the newest snapshot, the closed segments after it and an open segment together cover
@@ -239,7 +239,7 @@ static void scan_log(struct disk_watch *watch, const struct check *listing)
     struct scan *scan = &watch->scan;
     size_t file_count = listing->segment_count + 2 * listing->snapshot_count;
     scan->lens_next = (struct file_lens){calloc(file_count + 1, sizeof(struct file_len)), 0};
-    CHECK(scan->lens_next.items != NULL);
+    CHECK(scan->lens_next.items != nullptr);
     uint64_t covered = 0;
     for (size_t idx = 0; idx < listing->snapshot_count; idx++) {
         const struct snapshot_file *file = &listing->snapshots[idx];

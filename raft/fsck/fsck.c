@@ -196,10 +196,10 @@ static enum status read_snapshot_data(struct check *check, const char *name, boo
     }
     if (content.len == 0) {
         status = check_corrupt(check, name, 0, "empty");
-    } else if (options->verify_snapshot != NULL) {
+    } else if (options->verify_snapshot != nullptr) {
         struct disk_detail why = {{0}};
         struct slice bytes = slice_from(content.base, content.len);
-        status = newest || options->verify_old_snapshot == NULL
+        status = newest || options->verify_old_snapshot == nullptr
                      ? options->verify_snapshot(options->ctx, bytes, &why)
                      : options->verify_old_snapshot(options->ctx, bytes, &why);
         *out_is_foreign = status == STATUS_INVALID;
@@ -297,7 +297,7 @@ static enum status carry_out_resize(struct check *check, const struct step *step
 /* Logs one line about a repair: what was `done` to which file, and why. */
 static void check_report(const struct check *check, const char *done, const struct step *step)
 {
-    if (check->options->on_report != NULL) {
+    if (check->options->on_report != nullptr) {
         struct disk_detail line;
         disk_say(&line, "%s %s: %s", done, step->name, step->why);
         check->options->on_report(check->options->ctx, line.text);
@@ -426,7 +426,7 @@ enum status fsck(const char *dir, const struct fsck_options *options, struct dis
     if (status == STATUS_OK) {
         status = sync_inherited(check);
     }
-    if (status == STATUS_OK && check->lossy && options->before_loss != NULL) {
+    if (status == STATUS_OK && check->lossy && options->before_loss != nullptr) {
         status = options->before_loss(options->loss_ctx, out_detail);
     }
     if (status == STATUS_OK) {

@@ -119,12 +119,12 @@ static int snapshot_order(const void *a, const void *b)
 enum status check_list_dir(struct check *check, const char *path)
 {
     DIR *dir = opendir(path);
-    if (dir == NULL) {
+    if (dir == nullptr) {
         return check_failed(check, "open", path);
     }
     enum status status = STATUS_OK;
     errno = 0;
-    for (struct dirent *entry = readdir(dir); entry != NULL && status == STATUS_OK;
+    for (struct dirent *entry = readdir(dir); entry != nullptr && status == STATUS_OK;
          entry = readdir(dir)) {
         status = list_name(check, entry->d_name);
         errno = 0;

@@ -91,7 +91,7 @@ static enum status read_entries(struct check *check, const char *name,
         if (index == check->state.snapshot_index && term != check->state.snapshot_term) {
             check->contradicted = true;
         }
-        if (type == RAFT_COMMAND && check->options->verify_entry != NULL) {
+        if (type == RAFT_COMMAND && check->options->verify_entry != nullptr) {
             struct disk_detail why = {{0}};
             enum status status = check->options->verify_entry(
                 check->options->ctx, slice_from(content->base + at, len), &why);
@@ -359,7 +359,7 @@ static enum status classify_damage(struct check *check, size_t idx, const struct
                                    uint64_t end)
 {
     struct segment *segment = &check->segments[idx];
-    const char *why = scan->why != NULL ? scan->why : "fewer entries than the name says";
+    const char *why = scan->why != nullptr ? scan->why : "fewer entries than the name says";
     bool follows = false;
     enum status status = check_data_follows(check, idx + 1, &follows);
     if (status != STATUS_OK) {
@@ -461,7 +461,7 @@ static enum status read_segment(struct check *check, size_t idx, uint64_t *next)
 static enum status refuse_short_log(struct check *check)
 {
     char where[NAME_LEN_MAX + 32] = "";
-    if (check->end != NULL) {
+    if (check->end != nullptr) {
         (void)snprintf(where, sizeof(where), "%s: offset %zu: ", check->end->name,
                        check->end_offset);
     }
@@ -507,7 +507,7 @@ enum status check_read_log(struct check *check)
             return status;
         }
         check->state.last_index = snapshot_index;
-        check->end = NULL;
+        check->end = nullptr;
     }
     return check->state.last_index < check->options->watermark ? refuse_short_log(check)
                                                                : STATUS_OK;

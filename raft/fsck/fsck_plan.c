@@ -91,14 +91,14 @@ enum status check_read_file(struct check *check, const char *name, struct conten
     }
     enum status status = STATUS_OK;
     struct stat info;
-    uint8_t *base = NULL;
+    uint8_t *base = nullptr;
     size_t len = 0;
     if (fstat(fd, &info) != 0) {
         status = check_failed(check, "stat", name);
         goto out;
     }
     base = malloc((size_t)info.st_size + 1);
-    if (base == NULL) {
+    if (base == nullptr) {
         disk_say(check->detail, "%s: no memory for %lld bytes", name, (long long)info.st_size);
         status = STATUS_NO_MEMORY;
         goto out;

@@ -52,7 +52,7 @@ static struct logged_configuration *configuration_at(const struct guard *guard, 
             return logged_at(link);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Replaces a configuration and its index with `logged`. Returns false, and changes nothing, if the
@@ -87,7 +87,7 @@ void guard_configurations_append(struct guard *guard, raft_index index,
         if (entries[idx].type == RAFT_CHANGE) {
             const struct raft_buffer *bytes = &entries[idx].buf;
             struct raft_buffer copy = {.base = raft_malloc(bytes->len), .len = bytes->len};
-            CHECK(copy.base != NULL);
+            CHECK(copy.base != nullptr);
             memcpy(copy.base, bytes->base, bytes->len);
             remember_configuration(guard, index + idx, copy);
         }
@@ -113,7 +113,7 @@ void guard_configurations_compact(struct guard *guard, raft_index index)
     struct list *after;
     LIST_FOR_EACH(link, after, &guard->configurations)
     {
-        if (kept == NULL || link == &kept->link) {
+        if (kept == nullptr || link == &kept->link) {
             break;
         }
         forget_configuration(link);
@@ -135,7 +135,7 @@ void guard_correct_rollback(struct guard *guard)
         return;
     }
     const struct logged_configuration *previous = configuration_at(guard, latest - 1);
-    if (previous != NULL && previous->index > raft->configuration_committed_index) {
+    if (previous != nullptr && previous->index > raft->configuration_committed_index) {
         CHECK(replace_configuration(previous, &raft->configuration_committed,
                                     &raft->configuration_committed_index));
     }
@@ -144,7 +144,7 @@ void guard_correct_rollback(struct guard *guard)
 bool guard_correct_snapshot(const struct guard *guard, struct raft_snapshot *snapshot)
 {
     const struct logged_configuration *logged = configuration_at(guard, snapshot->index);
-    return logged != NULL && logged->index != snapshot->configuration_index &&
+    return logged != nullptr && logged->index != snapshot->configuration_index &&
            guard_has_workaround(guard, GUARD_WORKAROUND_BETWEEN) &&
            replace_configuration(logged, &snapshot->configuration, &snapshot->configuration_index);
 }
@@ -159,7 +159,7 @@ void guard_configurations_load(struct guard *guard, struct raft_snapshot *snapsh
                                raft_index index, const struct raft_entry *entries, size_t count)
 {
     raft_index known = 0;
-    if (snapshot != NULL && snapshot->configuration_index <= snapshot->index) {
+    if (snapshot != nullptr && snapshot->configuration_index <= snapshot->index) {
         known = snapshot->configuration_index;
         guard_configurations_begin(guard, snapshot);
     }
@@ -168,7 +168,7 @@ void guard_configurations_load(struct guard *guard, struct raft_snapshot *snapsh
             guard_configurations_append(guard, index + idx, &entries[idx], 1);
         }
     }
-    if (snapshot != NULL) {
+    if (snapshot != nullptr) {
         (void)guard_correct_snapshot(guard, snapshot);
     }
 }

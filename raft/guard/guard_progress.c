@@ -39,7 +39,7 @@ static struct raft_progress *guard_progress_of(const struct raft *raft, raft_id 
             return &raft->leader_state.progress[idx];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns true if a rejection below the match index means lost entries rather than a late message.
@@ -75,7 +75,7 @@ void guard_note_regression(struct guard *guard, raft_id peer_id,
         return;
     }
     struct raft_progress *progress = guard_progress_of(raft, peer_id);
-    CHECK(progress != NULL && progress->match_index == match);
+    CHECK(progress != nullptr && progress->match_index == match);
     progress->state = PROGRESS_PROBE;
     progress->match_index = 0;
     progress->next_index = result->rejected + 1; /* libraft goes back from here by itself */
@@ -83,7 +83,7 @@ void guard_note_regression(struct guard *guard, raft_id peer_id,
     peer->sent.term = 0;
     peer->snapshot_index = 0;
     peer->suspected_tick = 0;
-    if (guard->options.on_regression != NULL) {
+    if (guard->options.on_regression != nullptr) {
         guard->options.on_regression(guard->options.ctx, peer_id, match, has);
     }
 }

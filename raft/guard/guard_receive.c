@@ -19,13 +19,13 @@ void guard_message_clear(struct raft_message *message)
             raft_free(append->entries[0].batch);
             raft_free(append->entries);
         }
-        append->entries = NULL;
+        append->entries = nullptr;
         append->n_entries = 0;
     } else if (message->type == RAFT_INSTALL_SNAPSHOT) {
         raft_configuration_close(&message->install_snapshot.conf);
         raft_configuration_init(&message->install_snapshot.conf);
         raft_free(message->install_snapshot.data.base);
-        message->install_snapshot.data.base = NULL;
+        message->install_snapshot.data.base = nullptr;
         message->install_snapshot.data.len = 0;
     }
 }
@@ -173,7 +173,7 @@ static bool guard_cut(const struct raft_message *message, unsigned from, unsigne
     }
     struct raft_entry *entries = raft_malloc((to - from) * sizeof(*entries));
     uint8_t *batch = raft_malloc(len > 0 ? len : 1);
-    if (entries == NULL || batch == NULL) {
+    if (entries == nullptr || batch == nullptr) {
         raft_free(entries);
         raft_free(batch);
         return false;
@@ -367,7 +367,7 @@ struct raft_server *guard_self(const struct raft *raft)
             return &raft->configuration.servers[idx];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns true if a vote request should be dropped because the candidate is not a voter here and
@@ -419,7 +419,7 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
         raft->follower_state.current_leader.id == message->server_id) {
         raft->follower_state.current_leader.id = 0;
     }
-    if (self == NULL || self->role == RAFT_VOTER ||
+    if (self == nullptr || self->role == RAFT_VOTER ||
         !guard_has_workaround(guard, GUARD_WORKAROUND_VOTES)) {
         guard->recv(&guard->io, message);
         return;
@@ -431,7 +431,7 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
     self->role = RAFT_VOTER;
     guard->recv(&guard->io, message);
     self = guard_self(raft);
-    CHECK(self != NULL && self->role == RAFT_VOTER); /* votes change no configuration */
+    CHECK(self != nullptr && self->role == RAFT_VOTER); /* votes change no configuration */
     self->role = role;
     guard->stats.votes_opened++;
 }

@@ -25,16 +25,16 @@ void guard_link_lost(struct guard *guard, raft_id peer_id)
 
 struct guard_peer *guard_peer(struct guard *guard, raft_id id)
 {
-    struct guard_peer *unused = NULL;
+    struct guard_peer *unused = nullptr;
     for (size_t idx = 0; idx < GUARD_PEERS_MAX; idx++) {
         if (guard->peers[idx].id == id) {
             return &guard->peers[idx];
         }
-        if (guard->peers[idx].id == 0 && unused == NULL) {
+        if (guard->peers[idx].id == 0 && unused == nullptr) {
             unused = &guard->peers[idx];
         }
     }
-    if (unused == NULL) {
+    if (unused == nullptr) {
         unused = &guard->peers[guard->peer_next];
         guard->peer_next = (guard->peer_next + 1) % GUARD_PEERS_MAX;
     }
@@ -137,7 +137,7 @@ static void guard_note_sent(struct guard *guard, const struct raft_message *mess
         sent->prev_log_index += sent->n_entries;
         sent->prev_log_term = sent->entries[sent->n_entries - 1].term;
     }
-    sent->entries = NULL;
+    sent->entries = nullptr;
     sent->n_entries = 0;
 }
 
@@ -234,7 +234,7 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
         if (guard_admit_snapshot(guard, &corrected)) {
             guard->sent_data = (struct raft_buffer *)(uintptr_t)&message->install_snapshot.data;
             guard->options.on_send(guard->options.ctx, &corrected);
-            guard->sent_data = NULL;
+            guard->sent_data = nullptr;
         }
         return 0;
     }
@@ -281,8 +281,8 @@ void guard_flush_sends(struct guard *guard, int status)
  * data when its send request completes, so this clears libraft's pointer to it. */
 void guard_keep_snapshot_data(struct guard *guard)
 {
-    CHECK(guard->sent_data != NULL);
-    guard->sent_data->base = NULL;
+    CHECK(guard->sent_data != nullptr);
+    guard->sent_data->base = nullptr;
 }
 
 void guard_snapshot_done(struct guard *guard, raft_id peer_id)

@@ -37,7 +37,7 @@ static void on_trace(struct raft_tracer *tracer, int type, const void *info)
         return;
     }
     const struct trace_place *place = trace_place_find(info);
-    if (place != NULL && place->kind == TRACE_KIND_SNAPSHOT_RETRY) {
+    if (place != nullptr && place->kind == TRACE_KIND_SNAPSHOT_RETRY) {
         offline_disk->code = RAFT_NOSPACE;
         offline_disk->waits = false;
     }
@@ -57,7 +57,7 @@ enum status offline_disk_start(struct offline_disk *offline_disk, uint64_t node_
     enum status status = disk_start(offline_disk->disk, &offline_disk->loop, &options,
                                     &offline_disk->io, offline_disk->detail);
     if (status != STATUS_OK) {
-        offline_disk->io = NULL;
+        offline_disk->io = nullptr;
         return status;
     }
     offline_disk->tracer =
@@ -84,7 +84,7 @@ static void on_put(struct raft_io_snapshot_put *put, int code)
 enum status offline_disk_put(struct offline_disk *offline_disk, struct buf *bytes, uint64_t index,
                              uint64_t term)
 {
-    CHECK(offline_disk->io != NULL && offline_disk->snapshot.n_bufs == 0);
+    CHECK(offline_disk->io != nullptr && offline_disk->snapshot.n_bufs == 0);
     offline_disk->bytes = *bytes;
     *bytes = (struct buf){0};
     offline_disk->buffer =
@@ -148,7 +148,7 @@ static void wait_for_end(struct offline_disk *offline_disk)
 
 void offline_disk_close(struct offline_disk *offline_disk)
 {
-    if (offline_disk->io != NULL) {
+    if (offline_disk->io != nullptr) {
         offline_disk->io->data = offline_disk;
         offline_disk->io->close(offline_disk->io, on_io_closed);
         wait_for_end(offline_disk);

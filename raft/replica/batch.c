@@ -32,7 +32,7 @@ void batch_deinit(struct batch *batch)
 {
     CHECK(list_empty(&batch->waiting) && batch->in_flight == 0 && batch->outstanding_len == 0);
     struct list *link;
-    while ((link = list_pop(&batch->spare)) != NULL) {
+    while ((link = list_pop(&batch->spare)) != nullptr) {
         struct batch_entry *entry = entry_at(link);
         buf_deinit(&entry->commands);
         free(entry);
@@ -50,7 +50,7 @@ enum status batch_add(struct batch *batch, struct slice command, struct replica_
         return STATUS_OVERLOADED;
     }
     struct batch_entry *entry = collecting(batch, command.len);
-    if (entry == NULL) {
+    if (entry == nullptr) {
         entry = entry_take(batch);
         batch->follows = batch->follows && !list_empty(&batch->waiting);
         list_append(&batch->waiting, &entry->link);
@@ -70,7 +70,7 @@ enum status batch_add(struct batch *batch, struct slice command, struct replica_
 bool batch_cancel(struct batch *batch, struct replica_proposal *proposal)
 {
     struct batch_entry *entry = proposal->entry;
-    if (entry == NULL || !list_linked(&entry->link)) {
+    if (entry == nullptr || !list_linked(&entry->link)) {
         return false;
     }
     size_t command_at = 0;
@@ -138,7 +138,7 @@ bool batch_defers_commit_notice(const struct batch *batch, uint64_t now_ns)
 bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposals)
 {
     struct list *first = list_first(&batch->waiting);
-    CHECK(first != NULL);
+    CHECK(first != nullptr);
     struct batch_entry *entry = entry_at(first);
     size_t command_at = 0;
     struct list *link;
@@ -172,15 +172,15 @@ struct batch_entry *batch_close(struct batch *batch)
     struct list *link = list_pop(&batch->waiting);
     batch->follows = !list_empty(&batch->waiting);
     batch->in_flight++;
-    return link == NULL ? entry_take(batch) : entry_at(link);
+    return link == nullptr ? entry_take(batch) : entry_at(link);
 }
 
 void batch_take(struct batch_entry *entry, struct list *out_proposals)
 {
     CHECK(!list_linked(&entry->link));
     struct list *link;
-    while ((link = list_pop(&entry->proposals)) != NULL) {
-        proposal_at(link)->entry = NULL;
+    while ((link = list_pop(&entry->proposals)) != nullptr) {
+        proposal_at(link)->entry = nullptr;
         list_append(out_proposals, link);
     }
 }
@@ -195,7 +195,7 @@ void batch_done(struct batch *batch, struct batch_entry *entry)
 void batch_drop_waiting(struct batch *batch, struct list *out_proposals)
 {
     struct list *link;
-    while ((link = list_pop(&batch->waiting)) != NULL) {
+    while ((link = list_pop(&batch->waiting)) != nullptr) {
         struct batch_entry *entry = entry_at(link);
         batch_take(entry, out_proposals);
         entry_recycle(batch, entry);
@@ -207,18 +207,18 @@ void batch_drop_waiting(struct batch *batch, struct list *out_proposals)
 static struct batch_entry *collecting(const struct batch *batch, size_t command_len)
 {
     if (list_empty(&batch->waiting)) {
-        return NULL;
+        return nullptr;
     }
     struct batch_entry *last = entry_at(batch->waiting.prev);
     bool fits =
         command_len <= ENTRY_LEN_TARGET && last->commands.len <= ENTRY_LEN_TARGET - command_len;
-    return fits ? last : NULL;
+    return fits ? last : nullptr;
 }
 
 static struct batch_entry *entry_take(struct batch *batch)
 {
     struct list *link = list_pop(&batch->spare);
-    if (link != NULL) {
+    if (link != nullptr) {
         batch->spare_count--;
         return entry_at(link);
     }
@@ -272,5 +272,5 @@ static void proposal_remove(struct batch *batch, struct replica_proposal *propos
     entry->command_count--;
     batch->outstanding_len -= len;
     list_remove(&proposal->link);
-    proposal->entry = NULL;
+    proposal->entry = nullptr;
 }

@@ -32,9 +32,9 @@ static int no_disk_load(struct raft_io *io, raft_term *out_term, raft_id *out_vo
     (void)io;
     *out_term = 0;
     *out_voted_for = 0;
-    *out_snapshot = NULL;
+    *out_snapshot = nullptr;
     *out_start_index = 1;
-    *out_entries = NULL;
+    *out_entries = nullptr;
     *out_count = 0;
     return 0;
 }

@@ -147,7 +147,7 @@ static bool contains_id(const uint64_t *ids, unsigned count, uint64_t id)
 static void move_all(struct list *from, struct list *to)
 {
     struct list *link;
-    while ((link = list_pop(from)) != NULL) {
+    while ((link = list_pop(from)) != nullptr) {
         list_append(to, link);
     }
 }

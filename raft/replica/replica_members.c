@@ -81,7 +81,7 @@ enum status replica_admit(struct replica *replica, uint64_t node_id, replica_cha
     struct change_view view;
     view_of_change(replica, members, &view);
     note_removals(replica);
-    bool member = find(&view, node_id) != NULL || was_removed(&replica->removed, node_id);
+    bool member = find(&view, node_id) != nullptr || was_removed(&replica->removed, node_id);
     if (replica->change.running || (!member && !change_rules_may_admit(&view))) {
         return STATUS_BUSY;
     }
@@ -117,7 +117,7 @@ enum status replica_assign(struct replica *replica, uint64_t node_id, enum role 
     struct change_view view;
     view_of_change(replica, members, &view);
     const struct replica_member *member = find(&view, node_id);
-    if (member == NULL || member->role == role || node_id == view.self_id ||
+    if (member == nullptr || member->role == role || node_id == view.self_id ||
         (node_id_is_ephemeral(node_id) && role != ROLE_NONE)) {
         return STATUS_INVALID;
     }
@@ -180,7 +180,7 @@ void replica_members_turn(struct replica *replica)
         return;
     }
     if (change_lost(replica)) {
-        replica->raft.legacy.change = NULL;
+        replica->raft.legacy.change = nullptr;
         replica->change.status = STATUS_DISK_FULL;
         finish_change(replica);
     }
@@ -277,7 +277,7 @@ static const struct replica_member *find(const struct change_view *view, uint64_
             return &view->members[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Handles the `code` with which libraft accepted or refused a membership change, and returns it as
@@ -339,15 +339,15 @@ static uint64_t best_transfer_target(const struct replica *replica)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = replica_members(replica, members);
-    const struct replica_member *target = NULL;
+    const struct replica_member *target = nullptr;
     for (unsigned i = 0; i < count; i++) {
         const struct replica_member *member = &members[i];
         if (member->role == ROLE_VOTER && member->id != replica->raft.id && member->link_up &&
-            (target == NULL || member->match_index > target->match_index)) {
+            (target == nullptr || member->match_index > target->match_index)) {
             target = member;
         }
     }
-    return target == NULL ? 0 : target->id;
+    return target == nullptr ? 0 : target->id;
 }
 
 static void on_transfer(struct raft_transfer *request)

@@ -35,7 +35,7 @@ enum status replica_read_start_for(struct replica *replica, struct replica_read 
     if (st != STATUS_OK) {
         return st;
     }
-    CHECK(read->cb != NULL);
+    CHECK(read->cb != nullptr);
     list_init(&read->link);
     replica->stats.reads++;
     uint64_t voters[READ_INDEX_VOTERS_MAX];
@@ -65,7 +65,7 @@ enum status replica_read_wait(struct replica *replica, struct replica_read *read
     if (replica->standing != REPLICA_STANDING_CONSISTENT) {
         return STATUS_QUARANTINED;
     }
-    CHECK(read->cb != NULL);
+    CHECK(read->cb != nullptr);
     list_init(&read->link);
     wait_applied(replica, read);
     return STATUS_OK;
@@ -107,7 +107,7 @@ uint64_t replica_reads_timer_ns(const struct replica *replica)
         return 0;
     }
     struct list *first = list_first(&replica->applied_waits);
-    if (first != NULL && read_at(first)->point.index <= replica->raft.last_applied) {
+    if (first != nullptr && read_at(first)->point.index <= replica->raft.last_applied) {
         return 0;
     }
     if (!replica->reads.running) {
@@ -129,7 +129,7 @@ void replica_reads_drop_waits(struct replica *replica, enum status status)
     struct list reads;
     list_init(&reads);
     struct list *link;
-    while ((link = list_pop(&replica->applied_waits)) != NULL) {
+    while ((link = list_pop(&replica->applied_waits)) != nullptr) {
         list_append(&reads, link);
     }
     complete_all(replica, &reads, status);
@@ -214,7 +214,7 @@ static void end_round(struct replica *replica)
     list_init(&reads);
     read_index_end(&replica->reads, &reads);
     struct list *link;
-    while ((link = list_pop(&reads)) != NULL) {
+    while ((link = list_pop(&reads)) != nullptr) {
         struct replica_read *read = read_at(link);
         read->point = point;
         wait_applied(replica, read);
@@ -236,7 +236,7 @@ static void complete_applied(struct replica *replica)
 {
     replica_enter(replica);
     struct list *link;
-    while ((link = list_first(&replica->applied_waits)) != NULL &&
+    while ((link = list_first(&replica->applied_waits)) != nullptr &&
            read_at(link)->point.index <= replica->raft.last_applied) {
         struct replica_read *read = read_at(link);
         list_remove(link);
@@ -249,7 +249,7 @@ static void complete_all(struct replica *replica, struct list *reads, enum statu
 {
     replica_enter(replica);
     struct list *link;
-    while ((link = list_pop(reads)) != NULL) {
+    while ((link = list_pop(reads)) != nullptr) {
         struct replica_read *read = read_at(link);
         read->cb(read, status, (struct read_point){0});
     }

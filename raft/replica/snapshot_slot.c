@@ -55,7 +55,7 @@ bool snapshot_slot_take_for_received(struct replica *replica, size_t len)
     if (may_join(replica, larger_len, UINT64_MAX)) {
         return true;
     }
-    if (replica->adapter.snapshot != NULL || replica->raft.snapshot.installing) {
+    if (replica->adapter.snapshot != nullptr || replica->raft.snapshot.installing) {
         return false;
     }
     struct table_copies *copies = &replica->adapter.copies;
@@ -76,14 +76,14 @@ void snapshot_slot_turn(struct replica *replica)
     struct table_copies *copies = &adapter->copies;
     bool is_awaited = log_limit_full_ns(replica->log_limit) != UINT64_MAX;
     if (table_copies_backup_state(copies) == BACKUP_STATE_WAITING) {
-        bool is_free = adapter->snapshot == NULL && !is_receiving(replica);
+        bool is_free = adapter->snapshot == nullptr && !is_receiving(replica);
         if (is_free || may_join(replica, table_len(replica), table_copies_backup_ns(copies))) {
             table_copies_begin_backup(copies, adapter->fsm);
         } else {
             is_awaited = true;
         }
     }
-    if (is_awaited && adapter->snapshot != NULL) {
+    if (is_awaited && adapter->snapshot != nullptr) {
         table_copy_hurry(adapter->snapshot);
     }
 }

@@ -68,7 +68,7 @@ bool snapshot_sender_next(const struct snapshot_sender *sender, struct message *
     out_message->chunk = (struct message_chunk){
         .transfer = sender->transfer,
         .offset = sender->sent,
-        .bytes = {.base = sender->data != NULL ? sender->data + sender->sent : NULL,
+        .bytes = {.base = sender->data != nullptr ? sender->data + sender->sent : nullptr,
                   .len = next_len(sender)},
     };
     return true;
@@ -195,9 +195,9 @@ bool snapshot_receiver_chunk(struct snapshot_receiver *receiver, const struct me
     if (chunk->offset != receiver->received || chunk->bytes.len > data->len - receiver->received) {
         return false;
     }
-    if (data->base == NULL) {
+    if (data->base == nullptr) {
         data->base = raft_malloc(data->len);
-        if (data->base == NULL) {
+        if (data->base == nullptr) {
             snapshot_receiver_stop(receiver);
             out_ack->refused = true;
             return false;

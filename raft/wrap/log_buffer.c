@@ -28,7 +28,7 @@ __attribute__((used)) int on_append(struct segment_buffer *buffer,
     size_t len = buffer->arena.len;
     if (buffer->used_len > len / 2) {
         char *base = raft_aligned_alloc(buffer->block_len, 2 * len);
-        if (base == NULL) {
+        if (base == nullptr) {
             return RAFT_NOMEM;
         }
         memcpy(base, buffer->arena.base, len);

@@ -45,10 +45,10 @@ static void on_free(void *data, void *memory);
 
 void log_memory_enable(void)
 {
-    if (log_memory.base != NULL) {
+    if (log_memory.base != nullptr) {
         return;
     }
-    void *base = mmap(NULL, MAPPING_LEN, PROT_READ | PROT_WRITE,
+    void *base = mmap(nullptr, MAPPING_LEN, PROT_READ | PROT_WRITE,
                       MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (base == MAP_FAILED) {
         return;
@@ -63,7 +63,7 @@ void log_memory_enable(void)
 
 void log_memory_turn(uint64_t now_ns, uint64_t retained_ns)
 {
-    if (log_memory.base == NULL || now_ns < log_memory.now_ns + LOG_MEMORY_PERIOD_NS) {
+    if (log_memory.base == nullptr || now_ns < log_memory.now_ns + LOG_MEMORY_PERIOD_NS) {
         return;
     }
     log_memory.now_ns = now_ns;
@@ -82,7 +82,7 @@ void log_memory_turn(uint64_t now_ns, uint64_t retained_ns)
 __attribute__((used)) int on_entry_copy(const struct raft_entry *entry, struct raft_entry *out_copy)
 {
     uint8_t *bytes = allocate(entry->buf.len);
-    if (bytes == NULL) {
+    if (bytes == nullptr) {
         return real_entry_copy(entry, out_copy);
     }
     memcpy(bytes, entry->buf.base, entry->buf.len);
@@ -96,13 +96,13 @@ __attribute__((used)) int on_entry_copy(const struct raft_entry *entry, struct r
  * libraft's heap. */
 static uint8_t *allocate(size_t len)
 {
-    if (log_memory.base == NULL || len == 0 || len > LOG_MEMORY_CHUNK_LEN) {
-        return NULL;
+    if (log_memory.base == nullptr || len == 0 || len > LOG_MEMORY_CHUNK_LEN) {
+        return nullptr;
     }
     len = (len + ENTRY_ALIGN - 1) / ENTRY_ALIGN * ENTRY_ALIGN;
     if (log_memory.chunks[log_memory.filling_idx].used_len + len > LOG_MEMORY_CHUNK_LEN &&
         !begin_chunk()) {
-        return NULL;
+        return nullptr;
     }
     struct chunk *chunk = &log_memory.chunks[log_memory.filling_idx];
     size_t at = log_memory.filling_idx * LOG_MEMORY_CHUNK_LEN + chunk->used_len;
@@ -115,14 +115,14 @@ static uint8_t *allocate(size_t len)
  * resident. Returns false if no chunk is empty. */
 static bool begin_chunk(void)
 {
-    struct chunk *best = NULL;
+    struct chunk *best = nullptr;
     for (size_t idx = 0; idx < LOG_MEMORY_CHUNK_COUNT; idx++) {
         struct chunk *chunk = &log_memory.chunks[idx];
-        if (chunk->entry_count == 0 && (best == NULL || chunk->used_len > best->used_len)) {
+        if (chunk->entry_count == 0 && (best == nullptr || chunk->used_len > best->used_len)) {
             best = chunk;
         }
     }
-    if (best == NULL) {
+    if (best == nullptr) {
         return false;
     }
     best->used_len = 0;

@@ -82,7 +82,7 @@ static thread_local struct io_event written;
 __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
 {
     struct write_context *context = calloc(1, sizeof *context);
-    if (context == NULL) {
+    if (context == nullptr) {
         return -ENOMEM;
     }
     (void)capacity; /* one write at a time */
@@ -98,7 +98,7 @@ __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
 __attribute__((used)) int on_destroy(aio_context_t id)
 {
     struct write_context *context = (struct write_context *)(uintptr_t)id;
-    struct io_uring_cqe *done = NULL;
+    struct io_uring_cqe *done = nullptr;
     if (context->under_way) {
         (void)wait_for_ring(context, &done);
     }
@@ -153,8 +153,8 @@ static int start_write(struct write_context *context, struct iocb *request)
         context->asks_ring = io_uring_register_eventfd(&context->ring, event_fd) == 0;
         context->event_fd = event_fd;
     }
-    struct io_uring_sqe *entry = context->asks_ring ? io_uring_get_sqe(&context->ring) : NULL;
-    if (entry == NULL) {
+    struct io_uring_sqe *entry = context->asks_ring ? io_uring_get_sqe(&context->ring) : nullptr;
+    if (entry == nullptr) {
         return -EAGAIN;
     }
     const struct iovec *parts = (const struct iovec *)(uintptr_t)request->aio_buf;
@@ -264,14 +264,14 @@ static int wait_for_ring(struct write_context *context, struct io_uring_cqe **ou
 {
     int code = 0;
     do {
-        code = io_uring_wait_cqes(&context->ring, out_done, 1, NULL, NULL);
+        code = io_uring_wait_cqes(&context->ring, out_done, 1, nullptr, nullptr);
     } while (code == -EINTR || code == -EAGAIN);
     return code;
 }
 
 static int fetch(struct write_context *context, struct io_event *out_event)
 {
-    struct io_uring_cqe *done = NULL;
+    struct io_uring_cqe *done = nullptr;
     int code = wait_for_ring(context, &done);
     if (code != 0) {
         return code;
@@ -298,9 +298,9 @@ static void note_result(const struct iocb *request, int64_t result)
     char text[PATH_MAX];
     char path[PATH_MAX] = "";
     (void)snprintf(text, sizeof text, "/proc/self/fd/%u", request->aio_fildes);
-    const char *name = readlink(text, path, sizeof path - 1) > 0 ? strrchr(path, '/') : NULL;
+    const char *name = readlink(text, path, sizeof path - 1) > 0 ? strrchr(path, '/') : nullptr;
     (void)snprintf(text, sizeof text, "%s (raft%.64s)",
                    result < 0 ? strerror((int)-result) : "short write",
-                   name != NULL ? name : "/open-*");
+                   name != nullptr ? name : "/open-*");
     last_error_set(LAST_ERROR_KIND_LOG, text);
 }

@@ -222,9 +222,9 @@ static STEP bool step_slice(struct snapshot_writer *writer)
 static STEP struct fsm *step_load(struct slice bytes)
 {
     static const struct hash_key hash_key;
-    struct fsm *fsm = NULL;
+    struct fsm *fsm = nullptr;
     uint32_t version = 0;
-    const char *why = NULL;
+    const char *why = nullptr;
     CHECK(snapshot_decode(bytes, &hash_key, &fsm, &version, &why) == STATUS_OK);
     return fsm;
 }
@@ -267,7 +267,7 @@ static void begin(struct bench *bench)
                                    .token_floor = 1700000000000ull * 1024,
                                    .settings = settings_default()}};
     struct entry entry = {.commands = &birth, .command_count = 1};
-    fsm_apply(bench->fsm, ++bench->index, &entry, NULL, NULL);
+    fsm_apply(bench->fsm, ++bench->index, &entry, nullptr, nullptr);
     struct command open = {.op = {.kind = OP_KIND_OPEN_ORIGIN, .node_id = 1, .nonce = 1}};
     entry.commands = &open;
     fsm_apply(bench->fsm, ++bench->index, &entry, on_result, bench);
@@ -285,9 +285,9 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: bench_fsm one|take|many|table ROUNDS\n");
         return 2;
     }
-    unsigned long rounds = strtoul(argv[2], NULL, 10);
+    unsigned long rounds = strtoul(argv[2], nullptr, 10);
     struct bench *bench = calloc(1, sizeof *bench);
-    CHECK(bench != NULL);
+    CHECK(bench != nullptr);
     bench->fsm = fsm_create();
     bench->commands = command_decoder_create();
     bench->results = result_decoder_create();

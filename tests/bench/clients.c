@@ -50,7 +50,7 @@ static void open_client(struct fleet *fleet, size_t idx)
 {
     struct client *client = &fleet->clients[idx];
     const struct tenure_options options = {.socket = fleet->url, .deadline_ms = 20000};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     require(tenure_client_create(&options, &client->library, &failure), &failure);
     require(tenure_count(client->library, &(struct tenure_call){0}, &reply, &failure), &failure);
@@ -66,7 +66,7 @@ static void claim(struct fleet *fleet, size_t idx)
     }
     const struct tenure_call call = {
         .ttl_ms = TTL_MS, .items = client->items, .item_count = LEASE_COUNT};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     require(tenure_claim(client->library, &call, &reply, &failure), &failure);
     for (unsigned i = 0; i < LEASE_COUNT; i++) {
@@ -84,9 +84,9 @@ static void renew(struct fleet *fleet, size_t idx)
     const struct tenure_call call = {
         .ttl_ms = TTL_MS, .deadline_ms = 5000, .items = client->items, .item_count = LEASE_COUNT};
     while (tenure_now_ns() < client->deadline_ns) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         unsigned renewed_count = 0;
-        if (tenure_renew(client->library, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+        if (tenure_renew(client->library, &call, &reply, nullptr) == TENURE_ERROR_NONE) {
             for (unsigned i = 0; i < LEASE_COUNT; i++) {
                 renewed_count += reply->outcomes[i].kind == TENURE_OUTCOME_RENEWED ? 1 : 0;
             }
@@ -109,7 +109,7 @@ static void *work(void *ctx)
     for (size_t idx; (idx = fleet->next++) < fleet->count;) {
         fleet->step(fleet, idx);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Runs `step` for every client, and returns how long that took. */
@@ -120,10 +120,10 @@ static uint64_t for_all(struct fleet *fleet, void (*step)(struct fleet *fleet, s
     fleet->step = step;
     fleet->next = 0;
     for (unsigned i = 0; i < THREAD_COUNT; i++) {
-        CHECK(pthread_create(&threads[i], NULL, work, fleet) == 0);
+        CHECK(pthread_create(&threads[i], nullptr, work, fleet) == 0);
     }
     for (unsigned i = 0; i < THREAD_COUNT; i++) {
-        CHECK(pthread_join(threads[i], NULL) == 0);
+        CHECK(pthread_join(threads[i], nullptr) == 0);
     }
     return tenure_now_ns() - began_ns;
 }
@@ -134,20 +134,20 @@ int main(int argc, char **argv)
         (void)fputs("usage: bench_clients URL CLIENTS SECONDS\n", stderr);
         return 2;
     }
-    struct fleet fleet = {.url = argv[1], .count = strtoul(argv[2], NULL, 10)};
+    struct fleet fleet = {.url = argv[1], .count = strtoul(argv[2], nullptr, 10)};
     fleet.clients = calloc(fleet.count, sizeof *fleet.clients);
-    CHECK(fleet.clients != NULL);
+    CHECK(fleet.clients != nullptr);
     uint64_t connect_ns = for_all(&fleet, open_client);
     (void)for_all(&fleet, claim);
     (void)puts("");
     (void)fflush(stdout);
     uint64_t at_ns = tenure_now_ns();
-    uint64_t end_ns = at_ns + strtoull(argv[3], NULL, 10) * NS_PER_S;
+    uint64_t end_ns = at_ns + strtoull(argv[3], nullptr, 10) * NS_PER_S;
     uint64_t longest_ns = 0;
     while (at_ns < end_ns) {
         at_ns = min_u64(at_ns + ms_to_ns(TTL_MS / 3), end_ns);
         const struct timespec at = {(time_t)(at_ns / NS_PER_S), (long)(at_ns % NS_PER_S)};
-        (void)clock_nanosleep(CLOCK_BOOTTIME, TIMER_ABSTIME, &at, NULL);
+        (void)clock_nanosleep(CLOCK_BOOTTIME, TIMER_ABSTIME, &at, nullptr);
         longest_ns = max_u64(longest_ns, for_all(&fleet, renew));
     }
     (void)printf("{\"lost\": %u, \"retries\": %u, \"connect_s\": %.2f, \"renew_all_s\": %.2f}\n",

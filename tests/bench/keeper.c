@@ -54,7 +54,7 @@ static void fail(const char *what, const struct tenure_failure *failure)
 static void *allocate(size_t count, size_t len)
 {
     void *memory = calloc(count + 1, len);
-    if (memory == NULL) {
+    if (memory == nullptr) {
         fail("memory", &(struct tenure_failure){0});
     }
     return memory;
@@ -79,7 +79,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
 
 static struct tenure_client *connect_to(const char *socket)
 {
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     struct tenure_failure failure;
     const struct tenure_options options = {.socket = socket, .ns = NAMESPACE};
     if (tenure_client_create(&options, &client, &failure) != TENURE_ERROR_NONE) {
@@ -103,7 +103,7 @@ static void claim_all(struct gateway *gateway, struct tenure_item *items, uint64
     struct tenure_failure failure;
     unsigned count = 0;
     for (unsigned first = 0; first < gateway->lease_count; first += count) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         count = make_items(gateway, first, items);
         const struct tenure_call call = {.ttl_ms = ttl_ms, .items = items, .item_count = count};
         if (tenure_keeper_claim(gateway->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {
@@ -126,7 +126,7 @@ static unsigned count_changed(const struct gateway *gateway, struct tenure_item 
     unsigned changed = 0;
     unsigned count = 0;
     for (unsigned first = 0; first < gateway->lease_count; first += count) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         count = make_items(gateway, first, items);
         const struct tenure_call call = {.items = items, .item_count = count};
         if (tenure_owner(gateway->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
@@ -134,7 +134,7 @@ static unsigned count_changed(const struct gateway *gateway, struct tenure_item 
         }
         for (unsigned i = 0; i < count; i++) {
             const struct tenure_lease *lease = &reply->leases[i];
-            bool same = lease->key != NULL && lease->token == gateway->tokens[first + i];
+            bool same = lease->key != nullptr && lease->token == gateway->tokens[first + i];
             changed += same ? 0 : 1;
         }
         tenure_reply_free(reply);
@@ -145,14 +145,14 @@ static unsigned count_changed(const struct gateway *gateway, struct tenure_item 
 static void sleep_ms(unsigned ms)
 {
     const struct timespec pause = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * NS_PER_MS};
-    (void)nanosleep(&pause, NULL);
+    (void)nanosleep(&pause, nullptr);
 }
 
 /* The keeper has the key, and then the peer. Returns how long the keeper did not know. */
 static uint64_t lose_one(struct gateway *gateway, uint64_t ttl_ms, unsigned silence_ms)
 {
     struct tenure_failure failure;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = TAKEN_KEY};
     const struct tenure_call call = {.ttl_ms = ttl_ms, .items = &item, .item_count = 1};
     if (tenure_keeper_take(gateway->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {
@@ -194,11 +194,11 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "usage: bench_keeper SOCKET PEER_SOCKET LEASES TTL_MS TAKES\n");
         return 2;
     }
-    uint64_t ttl_ms = strtoull(argv[4], NULL, 10);
-    unsigned takes = (unsigned)strtoul(argv[5], NULL, 10);
+    uint64_t ttl_ms = strtoull(argv[4], nullptr, 10);
+    unsigned takes = (unsigned)strtoul(argv[5], nullptr, 10);
     struct gateway gateway = {.client = connect_to(argv[1]),
                               .peer = connect_to(argv[2]),
-                              .lease_count = (unsigned)strtoul(argv[3], NULL, 10),
+                              .lease_count = (unsigned)strtoul(argv[3], nullptr, 10),
                               .lock = PTHREAD_MUTEX_INITIALIZER,
                               .told = PTHREAD_COND_INITIALIZER};
     struct tenure_item *items = allocate(BATCH_KEYS, sizeof *items);

@@ -176,7 +176,7 @@ static void fail(const char *what);
 int main(int argc, char **argv)
 {
     struct load *load = calloc(1, sizeof *load);
-    if (load == NULL) {
+    if (load == nullptr) {
         fail("memory");
     }
     bool has_known_options = options_parse(load, argc, argv);
@@ -192,9 +192,9 @@ int main(int argc, char **argv)
         workload++;
     }
     load->workload = (enum workload)workload;
-    load->connection_count = (unsigned)strtoul(argv[2], NULL, 10);
-    uint64_t seconds = strtoull(argv[3], NULL, 10);
-    load->period_ns = argc > 5 ? strtoull(argv[5], NULL, 10) * 1000000u : 0;
+    load->connection_count = (unsigned)strtoul(argv[2], nullptr, 10);
+    uint64_t seconds = strtoull(argv[3], nullptr, 10);
+    load->period_ns = argc > 5 ? strtoull(argv[5], nullptr, 10) * 1000000u : 0;
     if (workload == WORKLOAD_COUNT || load->connection_count < 1 ||
         load->connection_count > CONNECTIONS_MAX || seconds < 1 || seconds > 600) {
         (void)fprintf(stderr, "bench_load: unknown workload, or 1..10000 connections, 1..600 s\n");
@@ -210,7 +210,7 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "bench_load: a period is for one connection\n");
         return 2;
     }
-    bool can_pipeline = strstr(argv[4], REMOTE_SCHEME) == NULL &&
+    bool can_pipeline = strstr(argv[4], REMOTE_SCHEME) == nullptr &&
                         (load->workload == WORKLOAD_TAKE || load->workload == WORKLOAD_SET ||
                          load->workload == WORKLOAD_OWNER);
     if (load->depth < 1 || load->depth > (can_pipeline ? DEPTH_MAX : 1)) {
@@ -248,7 +248,7 @@ static bool options_parse(struct load *load, int argc, char **argv)
     load->depth = 1;
     for (int option; (option = getopt(argc, argv, "p:wa")) != -1;) {
         if (option == 'p') {
-            load->depth = (unsigned)strtoul(optarg, NULL, 10);
+            load->depth = (unsigned)strtoul(optarg, nullptr, 10);
         } else if (option == 'w' || option == 'a') {
             load->wait_count = option == 'w' ? 1 : 2;
         } else {
@@ -293,7 +293,7 @@ static int connect_tcp(const char *address)
     struct sockaddr_in name = {.sin_family = AF_INET};
     if (host_len < sizeof host && address[host_len] == ':') {
         memcpy(host, address, host_len);
-        name.sin_port = htons((uint16_t)strtoul(address + host_len + 1, NULL, 10));
+        name.sin_port = htons((uint16_t)strtoul(address + host_len + 1, nullptr, 10));
     }
     const int yes = 1;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -312,7 +312,7 @@ static void keys_make(struct load *load)
     load->all = calloc(KEYS_COUNT, sizeof *load->all);
     load->key_text = calloc(KEYS_COUNT, sizeof *load->key_text);
     load->held = calloc(KEYS_COUNT, sizeof *load->held);
-    if (load->all == NULL || load->key_text == NULL || load->held == NULL) {
+    if (load->all == nullptr || load->key_text == nullptr || load->held == nullptr) {
         fail("memory");
     }
     for (unsigned i = 0; i < KEYS_COUNT; i++) {
@@ -329,13 +329,13 @@ static void connections_open(struct load *load, char *sockets)
 {
     char *paths[64];
     unsigned path_count = 0;
-    char *rest = NULL;
-    for (char *path = strtok_r(sockets, ",", &rest); path != NULL && path_count < 64;
-         path = strtok_r(NULL, ",", &rest)) {
+    char *rest = nullptr;
+    for (char *path = strtok_r(sockets, ",", &rest); path != nullptr && path_count < 64;
+         path = strtok_r(nullptr, ",", &rest)) {
         paths[path_count++] = path;
     }
     load->connections = calloc(load->connection_count, sizeof *load->connections);
-    if (load->connections == NULL || path_count == 0) {
+    if (load->connections == nullptr || path_count == 0) {
         fail("sockets");
     }
     for (unsigned i = 0; i < load->connection_count; i++) {
@@ -355,7 +355,7 @@ static void connections_open(struct load *load, char *sockets)
         bool is_remote = strncmp(path, REMOTE_SCHEME, strlen(REMOTE_SCHEME)) == 0;
         path += is_remote ? strlen(REMOTE_SCHEME) : 0;
         bool is_tcp = is_remote || (connection->speaks_redis && path[0] != '/');
-        if (is_tcp && strchr(path, '@') != NULL) {
+        if (is_tcp && strchr(path, '@') != nullptr) {
             connection->fd = connect_with_password(path);
         } else {
             connection->fd = is_tcp ? connect_tcp(path) : connect_to(path);
@@ -390,14 +390,14 @@ static void log_in(struct load *load, struct connection *connection)
 {
     char token[128] = "";
     const char *path = getenv("TENURE_TOKEN_FILE");
-    FILE *file = fopen(path != NULL ? path : "", "re");
-    if (file == NULL || fgets(token, sizeof token, file) == NULL || fclose(file) != 0) {
+    FILE *file = fopen(path != nullptr ? path : "", "re");
+    if (file == nullptr || fgets(token, sizeof token, file) == nullptr || fclose(file) != 0) {
         fail("TENURE_TOKEN_FILE");
     }
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     connection->ssl = SSL_new(context);
     SSL_CTX_free(context);
-    if (connection->ssl == NULL || SSL_set_fd(connection->ssl, connection->fd) != 1 ||
+    if (connection->ssl == nullptr || SSL_set_fd(connection->ssl, connection->fd) != 1 ||
         SSL_connect(connection->ssl) != 1) {
         fail("TLS");
     }
@@ -417,7 +417,7 @@ static void scripts_load(struct load *load, struct connection *connection)
     for (size_t i = 0; i < 2 * SCRIPT_COUNT; i++) {
         const char *body = redis_scripts[i / 2];
         bool many = i % 2 == 1;
-        if (body == NULL) {
+        if (body == nullptr) {
             continue;
         }
         char script[512];
@@ -444,7 +444,7 @@ static void scripts_load(struct load *load, struct connection *connection)
 static void take_all(struct load *load)
 {
     struct key_item *items = calloc(BATCH_KEYS, sizeof *items);
-    if (items == NULL) {
+    if (items == nullptr) {
         fail("memory");
     }
     if (load->connections[0].speaks_redis) {
@@ -480,7 +480,7 @@ static void pace(const struct load *load, const struct connection *connection)
     struct timespec at = {.tv_sec = (time_t)(at_ns / 1000000000u),
                           .tv_nsec = (long)(at_ns % 1000000000u)};
     while (load->period_ns > 0 &&
-           clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL) == EINTR) {
+           clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, nullptr) == EINTR) {
     }
 }
 
@@ -692,12 +692,12 @@ static void put_word(struct load *load, struct slice word)
 static size_t consume_redis(struct load *load, struct connection *connection, struct slice bytes)
 {
     const uint8_t *end = memchr(bytes.base, '\n', bytes.len);
-    bool is_string = end != NULL && bytes.base[0] == '$' && bytes.base[1] != '-';
-    unsigned more = end != NULL && bytes.base[0] == '*' ? 2 : is_string;
-    for (; more > 0 && end != NULL; more--) {
+    bool is_string = end != nullptr && bytes.base[0] == '$' && bytes.base[1] != '-';
+    unsigned more = end != nullptr && bytes.base[0] == '*' ? 2 : is_string;
+    for (; more > 0 && end != nullptr; more--) {
         end = memchr(end + 1, '\n', bytes.len - (size_t)(end + 1 - bytes.base));
     }
-    if (end == NULL) {
+    if (end == nullptr) {
         return 0;
     }
     struct slice reply = slice_from(bytes.base, (size_t)(end + 1 - bytes.base));
@@ -706,7 +706,7 @@ static size_t consume_redis(struct load *load, struct connection *connection, st
         load->errors++;
     } else if (connection->reply_count >= connection->sent_count) {
         /* Both commands count the copies that have the write. */
-        load->outcomes_bad += memchr(reply.base, '0', reply.len) != NULL ? 1 : 0;
+        load->outcomes_bad += memchr(reply.base, '0', reply.len) != nullptr ? 1 : 0;
     } else if (!slice_equal(reply, slice_text(connection->expected)) &&
                !(expects_refusals(load) && is_zero)) {
         load->outcomes_bad++;
@@ -737,7 +737,7 @@ static void encode_request(struct load *load, struct connection *connection,
     if (request->method != PROTO_METHOD_OWNER && request->method != PROTO_METHOD_RELEASE) {
         request->op.ttl_ms = TTL_MS;
     }
-    if (connection->ssl != NULL) {
+    if (connection->ssl != nullptr) {
         request->timeout_ms = DEADLINE_MS_DEFAULT;
         request->op.channel = request->op.kind != 0 ? connection->channel : request->op.channel;
     }
@@ -764,7 +764,7 @@ static void send_requests(struct load *load, struct connection *connection, unsi
 
 static void send_all(struct load *load, struct connection *connection)
 {
-    if (connection->ssl != NULL) {
+    if (connection->ssl != nullptr) {
         if (SSL_write(connection->ssl, load->out.base, (int)load->out.len) <= 0) {
             fail("send");
         }
@@ -786,10 +786,10 @@ static void send_all(struct load *load, struct connection *connection)
 static bool receive_replies(struct load *load, struct connection *connection)
 {
     uint8_t *into = buf_reserve(&connection->in, 65536);
-    if (into == NULL) {
+    if (into == nullptr) {
         fail("reply too long");
     }
-    ssize_t len = connection->ssl != NULL ? SSL_read(connection->ssl, into, 65536)
+    ssize_t len = connection->ssl != nullptr ? SSL_read(connection->ssl, into, 65536)
                                           : recv(connection->fd, into, 65536, 0);
     if (len <= 0) {
         fail("connection lost");

@@ -67,11 +67,11 @@ static void *compete(void *ctx)
                                                     .items = &item,
                                                     .item_count = 1}};
     for (;;) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         uint64_t asked_ns = tenure_now_ns();
         enum tenure_error error = bench.is_fair
-                                      ? tenure_acquire(waiter->client, &ask, &reply, NULL)
-                                      : tenure_claim(waiter->client, &ask.call, &reply, NULL);
+                                      ? tenure_acquire(waiter->client, &ask, &reply, nullptr)
+                                      : tenure_claim(waiter->client, &ask.call, &reply, nullptr);
         if (!ends_in(error, &reply, TENURE_OUTCOME_GRANTED)) {
             continue;
         }
@@ -85,17 +85,17 @@ static void *compete(void *ctx)
         bench.overlaps += overlaps ? 1 : 0;
         pthread_mutex_unlock(&bench.mutex);
         bench.inside--;
-        (void)ends_in(tenure_release(waiter->client, &release, &reply, NULL), &reply,
+        (void)ends_in(tenure_release(waiter->client, &release, &reply, nullptr), &reply,
                       TENURE_OUTCOME_RELEASED);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void start_waiters(struct waiter *waiters, size_t count, char *socket_list)
 {
     const char *sockets[SOCKETS_MAX];
     size_t socket_count = 0;
-    while (socket_list != NULL && socket_count < SOCKETS_MAX) {
+    while (socket_list != nullptr && socket_count < SOCKETS_MAX) {
         sockets[socket_count++] = strsep(&socket_list, ",");
     }
     pthread_attr_t small;
@@ -104,7 +104,7 @@ static void start_waiters(struct waiter *waiters, size_t count, char *socket_lis
     for (size_t i = 0; i < count; i++) {
         const struct tenure_options options = {.socket = sockets[i % socket_count], .ns = "bench"};
         pthread_t thread;
-        CHECK(tenure_client_create(&options, &waiters[i].client, NULL) == TENURE_ERROR_NONE);
+        CHECK(tenure_client_create(&options, &waiters[i].client, nullptr) == TENURE_ERROR_NONE);
         CHECK(pthread_create(&thread, &small, compete, &waiters[i]) == 0);
     }
 }
@@ -112,7 +112,7 @@ static void start_waiters(struct waiter *waiters, size_t count, char *socket_lis
 int main(int argc, char **argv)
 {
     static struct waiter waiters[WAITERS_MAX];
-    size_t count = argc == 5 ? strtoul(argv[2], NULL, 10) : 0;
+    size_t count = argc == 5 ? strtoul(argv[2], nullptr, 10) : 0;
     if (count < 1 || count > WAITERS_MAX) {
         fputs("usage: bench_queue fair|plain WAITERS SECONDS SOCKET,...\n", stderr);
         return 2;
@@ -122,7 +122,7 @@ int main(int argc, char **argv)
     start_waiters(waiters, count, argv[4]);
     for (unsigned warm = bench.turns + (unsigned)count, i = 0; bench.turns < warm; i++) {
         CHECK(i < 3000); /* nobody gets the lock */
-        (void)poll(NULL, 0, 10);
+        (void)poll(nullptr, 0, 10);
     }
     puts("");
     (void)fflush(stdout);
@@ -130,7 +130,7 @@ int main(int argc, char **argv)
     bench.is_measuring = true;
     pthread_mutex_unlock(&bench.mutex);
     uint64_t began_ns = tenure_now_ns();
-    (void)poll(NULL, 0, (int)strtoul(argv[3], NULL, 10) * 1000);
+    (void)poll(nullptr, 0, (int)strtoul(argv[3], nullptr, 10) * 1000);
     pthread_mutex_lock(&bench.mutex);
     double seconds = (double)(tenure_now_ns() - began_ns) / 1e9;
     uint64_t ops = 0;

@@ -65,10 +65,10 @@ static void *delay_calls(void *ctx)
             if (errno == EINTR || errno == ENOENT) { /* ENOENT: the caller got a signal */
                 continue;
             }
-            return NULL;
+            return nullptr;
         }
         if (access(brake->switch_path, F_OK) == 0) {
-            (void)poll(NULL, 0, brake->delay_ms);
+            (void)poll(nullptr, 0, brake->delay_ms);
         }
         struct seccomp_notif_resp reply = {.id = call.id,
                                            .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
@@ -81,7 +81,7 @@ int main(int argc, char **argv)
     if (argc < 4) {
         errx(2, "usage: bench_slow_syncs SWITCH DELAY_MS COMMAND...");
     }
-    struct brake brake = {argv[1], (int)strtol(argv[2], NULL, 10), install_filter()};
+    struct brake brake = {argv[1], (int)strtol(argv[2], nullptr, 10), install_filter()};
     pid_t command = getpid();
     pid_t child = fork();
     if (child < 0) {
@@ -96,7 +96,7 @@ int main(int argc, char **argv)
     }
     for (unsigned i = 1; i < THREAD_COUNT; i++) {
         pthread_t thread;
-        if (pthread_create(&thread, NULL, delay_calls, &brake) != 0) {
+        if (pthread_create(&thread, nullptr, delay_calls, &brake) != 0) {
             errx(1, "cannot start a thread");
         }
     }

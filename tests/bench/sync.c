@@ -29,15 +29,15 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "usage: bench_sync DIR PROCESSES SECONDS\n");
         return 2;
     }
-    unsigned processes = (unsigned)strtoul(argv[2], NULL, 10);
-    uint64_t seconds = strtoull(argv[3], NULL, 10);
+    unsigned processes = (unsigned)strtoul(argv[2], nullptr, 10);
+    uint64_t seconds = strtoull(argv[3], nullptr, 10);
     if (processes < 1 || processes > PROCESSES_MAX || seconds < 1 || seconds > 60) {
         (void)fprintf(stderr, "bench_sync: 1..16 processes, 1..60 seconds\n");
         return 2;
     }
     size_t len = sizeof(struct histogram) * processes;
     struct histogram *histograms =
-        mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, len, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (histograms == MAP_FAILED) {
         return 1;
     }
@@ -80,7 +80,7 @@ static int measure(const char *dir, unsigned number, uint64_t seconds, struct hi
         fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_DSYNC | O_CLOEXEC, 0600);
     }
     void *block = aligned_alloc(BLOCK_LEN, BLOCK_LEN);
-    if (fd < 0 || block == NULL) {
+    if (fd < 0 || block == nullptr) {
         return 1;
     }
     memset(block, 'x', BLOCK_LEN);

@@ -44,8 +44,8 @@ static void take(struct caller *caller, unsigned number)
     (void)snprintf(key, sizeof key, "sbx-%04x%032x", caller->idx, number % load->keys_each);
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    if (tenure_take(load->client, &call, &reply, NULL) != TENURE_ERROR_NONE ||
+    struct tenure_reply *reply = nullptr;
+    if (tenure_take(load->client, &call, &reply, nullptr) != TENURE_ERROR_NONE ||
         reply->outcomes[0].kind != TENURE_OUTCOME_GRANTED) {
         load->errors++;
     }
@@ -64,27 +64,27 @@ static void *run_caller(void *ctx)
         take(caller, i);
         histogram_add(&caller->times, tenure_now_ns() - began_ns);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void measure(struct load *load, unsigned count, int seconds)
 {
     struct caller *callers = calloc(count, sizeof *callers);
-    CHECK(callers != NULL && pthread_barrier_init(&load->warm, NULL, count + 1) == 0);
+    CHECK(callers != nullptr && pthread_barrier_init(&load->warm, nullptr, count + 1) == 0);
     for (unsigned i = 0; i < count; i++) {
         callers[i].load = load;
         callers[i].idx = i;
-        CHECK(pthread_create(&callers[i].thread, NULL, run_caller, &callers[i]) == 0);
+        CHECK(pthread_create(&callers[i].thread, nullptr, run_caller, &callers[i]) == 0);
     }
     (void)pthread_barrier_wait(&load->warm);
     uint64_t began_ns = tenure_now_ns();
     (void)puts("");
     (void)fflush(stdout);
-    (void)poll(NULL, 0, seconds * 1000);
+    (void)poll(nullptr, 0, seconds * 1000);
     load->is_over = true;
     struct histogram all = {0};
     for (unsigned i = 0; i < count; i++) {
-        CHECK(pthread_join(callers[i].thread, NULL) == 0);
+        CHECK(pthread_join(callers[i].thread, nullptr) == 0);
         all.count += callers[i].times.count;
         for (unsigned bucket = 0; bucket < HISTOGRAM_BUCKETS; bucket++) {
             all.buckets[bucket] += callers[i].times.buckets[bucket];
@@ -106,32 +106,32 @@ static struct tenure_node *start_node(char **arguments)
     const struct tenure_node_options options = {.arguments = (const char *const *)arguments};
     struct tenure_failure failure;
     struct tenure_node *node = tenure_node_start(&options, &failure);
-    if (node == NULL) {
+    if (node == nullptr) {
         (void)fprintf(stderr, "bench_threads: %s\n", failure.message);
     }
-    CHECK(node != NULL && tenure_node_ready(node, READY_MS));
+    CHECK(node != nullptr && tenure_node_ready(node, READY_MS));
     return node;
 }
 
 int main(int argc, char **argv)
 {
-    unsigned long count = argc > 3 ? strtoul(argv[1], NULL, 10) : 0;
+    unsigned long count = argc > 3 ? strtoul(argv[1], nullptr, 10) : 0;
     if (count < 1 || count > THREADS_MAX) {
         (void)fputs("usage: bench_threads THREADS SECONDS ADDRESS|OPTION...\n", stderr);
         return 2;
     }
     struct load load = {.keys_each = KEYS_COUNT / (unsigned)count};
     struct tenure_options options = {.ns = "bench"};
-    struct tenure_node *node = NULL;
+    struct tenure_node *node = nullptr;
     if (argv[3][0] == '-') {
         node = start_node(&argv[3]);
-        load.client = tenure_node_client(node, &options, NULL);
+        load.client = tenure_node_client(node, &options, nullptr);
     } else {
         options.socket = argv[3];
-        CHECK(tenure_client_create(&options, &load.client, NULL) == TENURE_ERROR_NONE);
+        CHECK(tenure_client_create(&options, &load.client, nullptr) == TENURE_ERROR_NONE);
     }
-    CHECK(load.client != NULL);
-    measure(&load, (unsigned)count, (int)strtol(argv[2], NULL, 10));
+    CHECK(load.client != nullptr);
+    measure(&load, (unsigned)count, (int)strtol(argv[2], nullptr, 10));
     tenure_client_destroy(load.client);
-    return node == NULL || tenure_node_stop(node) ? 0 : 1;
+    return node == nullptr || tenure_node_stop(node) ? 0 : 1;
 }

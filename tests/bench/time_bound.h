@@ -7,7 +7,7 @@
 
 static inline bool time_bounds_apply(void)
 {
-    return getenv("TENURE_TIME_BOUNDS") != NULL;
+    return getenv("TENURE_TIME_BOUNDS") != nullptr;
 }
 
 #endif

@@ -34,7 +34,7 @@ void caller_open(struct caller *caller, unsigned host, unsigned number, const ch
     (void)snprintf(path, sizeof path, "%s/load-%u.jsonl", folder, number);
     *caller = (struct caller){.host = host, .number = number, .socket = socket, .conn = -1};
     caller->history = fopen(path, "we");
-    CHECK(caller->history != NULL);
+    CHECK(caller->history != nullptr);
     buf_init(&caller->out, MESSAGE_LEN_MAX);
     buf_init(&caller->in, MESSAGE_LEN_MAX);
     caller->decoder = proto_decoder_create();
@@ -93,17 +93,17 @@ bool caller_ask(struct caller *caller, struct call *call)
 
 uint64_t caller_now(void)
 {
-    return io_system()->now(NULL);
+    return io_system()->now(nullptr);
 }
 
 void caller_pause(uint64_t ns)
 {
-    (void)io_system()->await(NULL, -1, 0, caller_now() + ns);
+    (void)io_system()->await(nullptr, -1, 0, caller_now() + ns);
 }
 
 static bool connect_node(struct caller *caller)
 {
-    if (io_system()->connect(NULL, caller->socket, &caller->conn) != STATUS_OK) {
+    if (io_system()->connect(nullptr, caller->socket, &caller->conn) != STATUS_OK) {
         caller->conn = -1;
         return false;
     }
@@ -117,7 +117,7 @@ static bool connect_node(struct caller *caller)
 static void disconnect(struct caller *caller)
 {
     if (caller->conn >= 0) {
-        io_system()->close(NULL, caller->conn, true);
+        io_system()->close(nullptr, caller->conn, true);
         caller->conn = -1;
     }
 }
@@ -144,7 +144,7 @@ static enum status exchange(struct caller *caller, struct call *call, struct pro
     uint64_t deadline_ns = call->sent_ns + ms_to_ns(call->deadline_ms);
     encode(caller, call, deadline_ns);
     enum status st = STATUS_NOT_CONNECTED;
-    if (io_system()->send(NULL, caller->conn, buf_slice(&caller->out), deadline_ns, 0) ==
+    if (io_system()->send(nullptr, caller->conn, buf_slice(&caller->out), deadline_ns, 0) ==
         STATUS_OK) {
         st = receive(caller, call, reply);
     }
@@ -191,7 +191,7 @@ static enum status receive(struct caller *caller, const struct call *call,
     size_t len = 0;
     enum proto_verdict verdict = PROTO_VERDICT_MORE;
     while (verdict == PROTO_VERDICT_MORE) {
-        if (io_system()->receive(NULL, caller->conn, &caller->in, give_up_ns) != STATUS_OK) {
+        if (io_system()->receive(nullptr, caller->conn, &caller->in, give_up_ns) != STATUS_OK) {
             return STATUS_LINK_LOST;
         }
         verdict = proto_scanner_look(&scanner, buf_slice(&caller->in), &len);
@@ -216,8 +216,8 @@ static void conclude(struct caller *caller, const struct call *call, uint32_t id
         return;
     }
     const struct lease_view *lease = &reply->leases[idx];
-    (void)fprintf(history, ",\"outcome\":\"%s\"", lease->owner.base == NULL ? "NONE" : "LEASE");
-    if (lease->owner.base != NULL) {
+    (void)fprintf(history, ",\"outcome\":\"%s\"", lease->owner.base == nullptr ? "NONE" : "LEASE");
+    if (lease->owner.base != nullptr) {
         struct holder holder = {
             .owner = lease->owner,
             .state = lease->state,
@@ -254,7 +254,7 @@ static void conclude_outcome(struct caller *caller, const struct call *call, uin
     if (outcome->kind == OUTCOME_KIND_GRACE) {
         (void)fprintf(history, ",\"grace_ms_left\":%" PRIu64, outcome->grace_ms_left);
     }
-    if (outcome->holder.owner.base != NULL) {
+    if (outcome->holder.owner.base != nullptr) {
         write_holder(history, &outcome->holder);
         held->token_seen = max_u64(held->token_seen, outcome->holder.token);
     }
@@ -355,7 +355,7 @@ static void write_asked(const struct caller *caller, const struct call *call, ui
     if (item->has_if_token) {
         (void)fprintf(history, ",\"if_token\":%" PRIu64, item->if_token);
     }
-    if (item->identity.base != NULL) {
+    if (item->identity.base != nullptr) {
         (void)fprintf(history, ",\"identity\":\"%.*s\"", (int)item->identity.len,
                       (const char *)item->identity.base);
     }

@@ -62,16 +62,16 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "usage: chaos_load NODE SOCKET SEED FOLDER\n");
         return 2;
     }
-    unsigned node = (unsigned)strtoul(argv[1], NULL, 10);
-    uint64_t seed = strtoull(argv[3], NULL, 10);
+    unsigned node = (unsigned)strtoul(argv[1], nullptr, 10);
+    uint64_t seed = strtoull(argv[3], nullptr, 10);
     sigset_t ends;
     (void)sigemptyset(&ends);
     (void)sigaddset(&ends, SIGTERM);
-    CHECK(pthread_sigmask(SIG_BLOCK, &ends, NULL) == 0);
+    CHECK(pthread_sigmask(SIG_BLOCK, &ends, nullptr) == 0);
     CHECK(prctl(PR_SET_PDEATHSIG, SIGTERM) == 0);
     atomic_bool stopping = false;
     struct host_caller *hosts = calloc(CALLERS, sizeof *hosts);
-    CHECK(hosts != NULL);
+    CHECK(hosts != nullptr);
     for (unsigned i = 0; i < CALLERS; i++) {
         unsigned number = node * CALLERS + i;
         hosts[i].stopping = &stopping;
@@ -80,14 +80,14 @@ int main(int argc, char **argv)
         for (unsigned owner = 0; owner < OWNERS; owner++) {
             (void)snprintf(hosts[i].owners[owner], CALLER_TEXT_LEN, "gateway-%u-%u", number, owner);
         }
-        CHECK(pthread_create(&hosts[i].thread, NULL, i == 0 ? fight : hold, &hosts[i]) == 0);
+        CHECK(pthread_create(&hosts[i].thread, nullptr, i == 0 ? fight : hold, &hosts[i]) == 0);
     }
     int got = 0;
     CHECK(sigwait(&ends, &got) == 0);
     atomic_store(&stopping, true);
     bool unexpected = false;
     for (unsigned i = 0; i < CALLERS; i++) {
-        CHECK(pthread_join(hosts[i].thread, NULL) == 0);
+        CHECK(pthread_join(hosts[i].thread, nullptr) == 0);
         for (unsigned at = 0; at < OWNERS * SLOTS; at++) {
             caller_follow_key(&hosts[i].caller, &hosts[i].held[at / SLOTS][at % SLOTS], "", "");
         }
@@ -111,7 +111,7 @@ static void *fight(void *argument)
         }
         caller_pause(between(&host->rng, 0, 10) * NS_PER_MS);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Follows a cancelled call at once with another about its key, which a late effect would spoil. */
@@ -131,7 +131,7 @@ static void *hold(void *argument)
     struct life life = {0};
     while (!atomic_load(host->stopping)) {
         uint64_t now_ns = caller_now();
-        if (life.held == NULL || !held_lease_believes(&life.held->holding, now_ns)) {
+        if (life.held == nullptr || !held_lease_believes(&life.held->holding, now_ns)) {
             life_begin(host, &life);
         } else if (now_ns >= life.until_ns) {
             life_end(host, &life);
@@ -139,7 +139,7 @@ static void *hold(void *argument)
             life_go_on(host, &life);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Somebody else may have the key: then another one is tried a little later. */

@@ -72,13 +72,13 @@ struct fake_node *fake_node_start(const struct fake_step *steps, size_t count)
 struct fake_node *fake_node_start_at(const char *path, const struct fake_step *steps, size_t count)
 {
     struct fake_node *node = calloc(1, sizeof *node);
-    CHECK(node != NULL);
+    CHECK(node != nullptr);
     (void)snprintf(node->path, sizeof node->path, "%s", path);
     (void)snprintf(node->folder, sizeof node->folder, "%.*s", (int)(strrchr(path, '/') - path),
                    path);
     node->decoder = proto_decoder_create();
-    CHECK(pthread_mutex_init(&node->mutex, NULL) == 0);
-    CHECK(pthread_cond_init(&node->idle, NULL) == 0);
+    CHECK(pthread_mutex_init(&node->mutex, nullptr) == 0);
+    CHECK(pthread_cond_init(&node->idle, nullptr) == 0);
     fake_node_script(node, steps, count);
     for (size_t i = 0; i < CONNS_MAX; i++) {
         node->conns[i].fd = -1;
@@ -91,14 +91,14 @@ struct fake_node *fake_node_start_at(const char *path, const struct fake_step *s
     CHECK(bind(node->listener, (struct sockaddr *)&address, sizeof address) == 0);
     CHECK(listen(node->listener, 64) == 0);
     CHECK(pipe(node->ends) == 0);
-    CHECK(pthread_create(&node->thread, NULL, run, node) == 0);
+    CHECK(pthread_create(&node->thread, nullptr, run, node) == 0);
     return node;
 }
 
 void fake_node_stop(struct fake_node *node, bool keep_folder)
 {
     CHECK(write(node->ends[1], "x", 1) == 1);
-    CHECK(pthread_join(node->thread, NULL) == 0);
+    CHECK(pthread_join(node->thread, nullptr) == 0);
     for (size_t i = 0; i < CONNS_MAX; i++) {
         close_conn(&node->conns[i]);
         buf_deinit(&node->conns[i].in);
@@ -150,18 +150,18 @@ void fake_node_script(struct fake_node *node, const struct fake_step *steps, siz
 void fake_folder_make(char *out_path, size_t size)
 {
     const char *base = getenv("TMPDIR");
-    int len = snprintf(out_path, size, "%s/tenure-test-XXXXXX", base == NULL ? "/tmp" : base);
-    CHECK(len > 0 && (size_t)len < size && mkdtemp(out_path) != NULL);
+    int len = snprintf(out_path, size, "%s/tenure-test-XXXXXX", base == nullptr ? "/tmp" : base);
+    CHECK(len > 0 && (size_t)len < size && mkdtemp(out_path) != nullptr);
 }
 
 /* The folder and the files in it. */
 void fake_folder_remove(const char *path)
 {
     DIR *folder = opendir(path);
-    if (folder == NULL) {
+    if (folder == nullptr) {
         return;
     }
-    for (struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
+    for (struct dirent *entry = readdir(folder); entry != nullptr; entry = readdir(folder)) {
         char name[512];
         (void)snprintf(name, sizeof name, "%s/%s", path, entry->d_name);
         (void)unlink(name);
@@ -182,7 +182,7 @@ static void *run(void *ctx)
         }
         (void)poll(polled, CONNS_MAX + 2, -1);
         if (polled[0].revents != 0) {
-            return NULL;
+            return nullptr;
         }
         for (size_t i = 0; i < CONNS_MAX; i++) {
             if (polled[i + 2].revents != 0) {
@@ -197,7 +197,7 @@ static void *run(void *ctx)
 
 static void accept_one(struct fake_node *node)
 {
-    int fd = accept(node->listener, NULL, NULL);
+    int fd = accept(node->listener, nullptr, nullptr);
     for (size_t i = 0; i < CONNS_MAX && fd >= 0; i++) {
         if (node->conns[i].fd < 0) {
             node->conns[i].fd = fd;
@@ -214,7 +214,7 @@ static void accept_one(struct fake_node *node)
 static void read_conn(struct fake_node *node, struct fake_conn *conn)
 {
     uint8_t *room = buf_reserve(&conn->in, 65536);
-    CHECK(room != NULL);
+    CHECK(room != nullptr);
     ssize_t got = recv(conn->fd, room, 65536, MSG_DONTWAIT);
     if (got <= 0) {
         (void)pthread_mutex_lock(&node->mutex);
@@ -239,9 +239,9 @@ static void read_conn(struct fake_node *node, struct fake_conn *conn)
         }
         note(node, &request);
         const struct fake_behind behind = node->behind;
-        node->behind.conn = NULL;
+        node->behind.conn = nullptr;
         take_step(node, conn, &request);
-        if (behind.conn != NULL) {
+        if (behind.conn != nullptr) {
             wait_ms(behind.delay_ms);
             send_reply(node, behind.conn, behind.reply, false);
         }
@@ -390,5 +390,5 @@ static void note(struct fake_node *node, const struct proto_request *request)
 
 static void wait_ms(uint64_t ms)
 {
-    (void)poll(NULL, 0, (int)ms);
+    (void)poll(nullptr, 0, (int)ms);
 }

@@ -87,7 +87,7 @@ struct raft_buffer command_create(raft_index index, raft_term term)
 {
     size_t len = command_len(index, term);
     uint8_t *bytes = raft_malloc(len);
-    CHECK(bytes != NULL);
+    CHECK(bytes != nullptr);
     for (size_t at = 0; at < len; at += WORD_LEN) {
         bytes_store_u64(bytes + at, command_word(index, term, at / WORD_LEN));
     }

@@ -101,12 +101,12 @@ static bool names_file(const char *line, const char *name)
 {
     if (strcmp(name, "raft") == 0 || strcmp(name, "node") == 0 || strcmp(name, "..") == 0 ||
         strncmp(name, "raft-disk-random", 16) == 0) {
-        return strstr(line, "directory") != NULL || strstr(line, "raft") != NULL;
+        return strstr(line, "directory") != nullptr || strstr(line, "raft") != nullptr;
     }
     name += strncmp(name, "tmp-0", 5) == 0 ? 4 : name[0] == '.';
     char stem[NAME_MAX + 1];
     (void)snprintf(stem, sizeof stem, "%.*s", (int)strcspn(name, ". "), name);
-    return strstr(line, stem) != NULL;
+    return strstr(line, stem) != nullptr;
 }
 
 void failures_check_stop(enum status status, const char *line)
@@ -118,9 +118,10 @@ void failures_check_stop(enum status status, const char *line)
     bool is_named = false;
     for (size_t idx = 0; idx < failures.failed_count; idx++) {
         const struct failure *failure = &failures.failed[idx];
-        bool names_error = strstr(line, strerror(failure->error)) != NULL ||
-                           strstr(line, uv_strerror(-failure->error)) != NULL ||
-                           (failure->error == ENOSPC && strstr(line, "not enough space") != NULL);
+        bool names_error =
+            strstr(line, strerror(failure->error)) != nullptr ||
+            strstr(line, uv_strerror(-failure->error)) != nullptr ||
+            (failure->error == ENOSPC && strstr(line, "not enough space") != nullptr);
         is_named = is_named || (names_error && names_file(line, failure->name));
     }
     expect(is_named, "the stop does not name %s and its error: %s",

@@ -43,7 +43,7 @@ void file_calls_kill_before(unsigned count)
 /* Lets the job pause and the node die. Returns false in the parent. */
 static bool before_change(const char *call, const char *path)
 {
-    if (calls.on_kill == NULL) {
+    if (calls.on_kill == nullptr) {
         return false;
     }
     pool_pause();
@@ -117,7 +117,7 @@ WRAP(int, mkdir, const char *path, mode_t mode)
 
 static bool before_rename(int from_dir, const char *from, int to_dir, const char *to)
 {
-    if (fails(CALL_KIND_RENAME, strstr(from, "tmp-") != NULL ? to : from)) {
+    if (fails(CALL_KIND_RENAME, strstr(from, "tmp-") != nullptr ? to : from)) {
         return false;
     }
     if (before_change("rename to", to)) {
@@ -253,7 +253,7 @@ WRAP(int, fdatasync, int fd)
 WRAP(int, uv_fs_fsync, uv_loop_t *loop, uv_fs_t *request, uv_file fd, uv_fs_cb cb)
 {
     (void)request;
-    CHECK(loop == NULL && cb == NULL);
+    CHECK(loop == nullptr && cb == nullptr);
     return on_fsync(fd) == 0 ? 0 : -errno;
 }
 
@@ -346,14 +346,14 @@ int uv_fs_scandir(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags
 
 WRAP(DIR *, opendir, const char *path)
 {
-    return fails(CALL_KIND_LIST, path) ? NULL : real_opendir(path);
+    return fails(CALL_KIND_LIST, path) ? nullptr : real_opendir(path);
 }
 
 /* Only the end of a listing fails, since a file system may give the names in any order. */
 WRAP(struct dirent *, readdir, DIR *dir)
 {
     struct dirent *entry = real_readdir(dir);
-    if (entry == NULL) {
+    if (entry == nullptr) {
         (void)fails_at(CALL_KIND_LIST, dirfd(dir));
     }
     return entry;

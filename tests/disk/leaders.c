@@ -20,12 +20,12 @@ static uint64_t shortly_before(uint64_t last, uint64_t distance, uint64_t min)
 static struct log *growing_log(void)
 {
     struct log *log = reference_latest();
-    return log->leader_id != NODE_ID && log->last < LOG_INDEX_MAX ? log : NULL;
+    return log->leader_id != NODE_ID && log->last < LOG_INDEX_MAX ? log : nullptr;
 }
 
 static void append_commands(uint64_t count)
 {
-    for (struct log *log; count > 0 && (log = growing_log()) != NULL; count--) {
+    for (struct log *log; count > 0 && (log = growing_log()) != nullptr; count--) {
         log_append(log, RAFT_COMMAND, (struct members){0});
     }
 }
@@ -77,7 +77,7 @@ void leaders_commit(void)
 void leaders_change_members(void)
 {
     struct log *log = growing_log();
-    if (log == NULL || log_change_index(log, log->last) > log->commit ||
+    if (log == nullptr || log_change_index(log, log->last) > log->commit ||
         log->entries[log->commit].term != log->term) {
         return;
     }
@@ -103,7 +103,7 @@ static const struct log *choose_sender(void)
 {
     raft_term latest = reference_latest()->term;
     const struct log *log = reference_log(chance(920) ? latest : shortly_before(latest, 2, 2));
-    return log->leader_id != NODE_ID ? log : NULL;
+    return log->leader_id != NODE_ID ? log : nullptr;
 }
 
 /* Returns how far the node's log agrees with `log`, which a real leader finds by probing. */
@@ -149,9 +149,9 @@ static void deliver(const struct log *log, raft_index first, raft_index last,
         reference_allow_truncation(log, first, last);
     }
     raft_index old_last = raft_last_index(node_raft());
-    const struct log *old = old_last > 0 ? node_log() : NULL;
+    const struct log *old = old_last > 0 ? node_log() : nullptr;
     node_receive(log->leader_id, message);
-    if (old == NULL || message->type != RAFT_APPEND_ENTRIES) {
+    if (old == nullptr || message->type != RAFT_APPEND_ENTRIES) {
         return;
     }
     raft_index kept = match_index(old);
@@ -167,7 +167,7 @@ void leaders_send_entries(void)
 {
     append_commands(chance(800) ? between(1, 3) : between(0, MESSAGE_ENTRIES_MAX));
     const struct log *log = choose_sender();
-    if (log == NULL) {
+    if (log == nullptr) {
         return;
     }
     raft_index prev = match_index(log);
@@ -185,7 +185,7 @@ void leaders_send_entries(void)
                            .prev_log_index = prev,
                            .prev_log_term = log->entries[prev].term,
                            .leader_commit = log->commit,
-                           .entries = count > 0 ? encode_entries(log, prev, count) : NULL,
+                           .entries = count > 0 ? encode_entries(log, prev, count) : nullptr,
                            .n_entries = count},
     };
     deliver(log, prev + 1, prev + count, &message);
@@ -198,7 +198,7 @@ void leaders_send_snapshot(void)
         leaders_commit();
     }
     const struct log *log = choose_sender();
-    if (log == NULL) {
+    if (log == nullptr) {
         return;
     }
     raft_index index_min = max_u64(2, chance(900) ? match_index(log) + 1 : 0);

@@ -74,11 +74,11 @@ static void empty_root(void)
 
 static bool make_root(const char *folder)
 {
-    char *path = realpath(folder, NULL);
+    char *path = realpath(folder, nullptr);
     bool made =
-        path != NULL &&
+        path != nullptr &&
         snprintf(root, sizeof root, "%s/raft-disk-random-XXXXXX", path) < (int)sizeof root &&
-        mkdtemp(root) != NULL;
+        mkdtemp(root) != nullptr;
     free(path);
     (void)snprintf(world->dir, sizeof world->dir, "%s/node", root);
     (void)snprintf(attic, sizeof attic, "%s/attic", root);
@@ -165,7 +165,7 @@ int main(int argc, char **argv)
     world->verbose = argc == 5 && strcmp(argv[4], "-v") == 0;
     world->prints_stacks = argc == 5 && strcmp(argv[4], "-s") == 0;
     bool is_valid = argc == 4 || world->verbose || world->prints_stacks;
-    uint64_t count = is_valid ? strtoull(argv[3], NULL, 10) : 0;
+    uint64_t count = is_valid ? strtoull(argv[3], nullptr, 10) : 0;
     if (count == 0) {
         (void)fprintf(stderr, "usage: raft_disk_random FOLDER FIRST_SEED COUNT [-v | -s]\n");
         return 2;
@@ -174,12 +174,12 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "raft_disk_random: cannot make a directory in %s\n", argv[1]);
         return 2;
     }
-    (void)setvbuf(stdout, NULL, _IONBF, 0); /* a life ends without a flush */
+    (void)setvbuf(stdout, nullptr, _IONBF, 0); /* a life ends without a flush */
     pool_init();
     power_init(attic);
     reference_init();
     own_files_init();
-    bool passed = play_seeds(strtoull(argv[2], NULL, 10), count);
+    bool passed = play_seeds(strtoull(argv[2], nullptr, 10), count);
     if (world->verbose) {
         (void)printf("the data directory is %s\n", world->dir);
     } else {

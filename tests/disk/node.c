@@ -59,7 +59,7 @@ static int on_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **
 {
     (void)fsm;
     reference_check_committed(buf, node.raft.last_applied + 1);
-    *out_result = NULL;
+    *out_result = nullptr;
     return 0;
 }
 
@@ -67,7 +67,7 @@ static void fill_snapshot(void)
 {
     raft_index index = node.unfilled_index;
     *node.unfilled = command_create(index, reference_latest()->entries[index].term);
-    node.unfilled = NULL;
+    node.unfilled = nullptr;
 }
 
 /* Like the product's, it may leave the buffer empty for some turns. */
@@ -107,7 +107,7 @@ static int load_and_check(struct raft_io *io, raft_term *term, raft_id *vote,
     }
     raft_index last = *first + *count - 1;
     say("  loads term %llu, the snapshot at %llu, entries %llu to %llu", *term,
-        *snapshot != NULL ? (*snapshot)->index : 0, *first, last);
+        *snapshot != nullptr ? (*snapshot)->index : 0, *first, last);
     reference_check_loaded(&(struct loaded){.term = *term,
                                             .vote = *vote,
                                             .snapshot = *snapshot,
@@ -262,7 +262,7 @@ static int start_raft(struct raft_io *io)
         return code;
     }
     node.has_raft = true;
-    raft->tracer = NULL;
+    raft->tracer = nullptr;
     raft_seed(raft, 1);
     raft_set_pre_vote(raft, true);
     raft_set_capacity_threshold(raft, 0);
@@ -282,7 +282,7 @@ static int start_raft(struct raft_io *io)
 
 static enum status start(struct disk_detail *detail)
 {
-    struct raft_io *backend = NULL;
+    struct raft_io *backend = nullptr;
     enum status status = start_disk(&backend, detail);
     if (status != STATUS_OK) {
         return status;
@@ -291,7 +291,7 @@ static enum status start(struct disk_detail *detail)
     if (code != 0) {
         const char *why = disk_failure(node.disk);
         (void)snprintf(detail->text, sizeof detail->text, "%s",
-                       why != NULL ? why : node.raft.errmsg);
+                       why != nullptr ? why : node.raft.errmsg);
         return status_from_raft(code);
     }
     check_members();
@@ -329,11 +329,11 @@ static void on_disk_closed(void *ctx)
 static void on_raft_closed(struct raft *raft)
 {
     (void)raft;
-    if (node.guard != NULL) {
+    if (node.guard != nullptr) {
         guard_destroy(node.guard);
     }
-    if (node.disk != NULL) {
-        disk_close(node.disk, on_disk_closed, NULL);
+    if (node.disk != nullptr) {
+        disk_close(node.disk, on_disk_closed, nullptr);
     } else {
         node.closed = true;
     }
@@ -345,7 +345,7 @@ void node_close(void)
     if (node.has_raft) {
         raft_close(&node.raft, on_raft_closed);
     } else {
-        on_raft_closed(NULL);
+        on_raft_closed(nullptr);
     }
     for (unsigned idle = 0; !node.closed; idle = pool_is_empty() ? idle + 1 : 0) {
         expect(idle < CLOSE_IDLE_TURNS_MAX, "the close hangs");
@@ -385,7 +385,7 @@ void node_receive(raft_id id, struct raft_message *message)
 void node_end_turn(void)
 {
     if (!node.closing) {
-        if (node.unfilled != NULL && chance(300)) {
+        if (node.unfilled != nullptr && chance(300)) {
             fill_snapshot();
         }
         (void)guard_notify_commit(node.guard);
@@ -423,7 +423,7 @@ void node_settle(void)
     do {
         run_jobs(true);
         node_end_turn();
-    } while (!pool_is_empty() || node.unfilled != NULL);
+    } while (!pool_is_empty() || node.unfilled != nullptr);
     expect(!guard_term_pending(node.guard), "the write of the term hangs");
     expect(guard_pending_entries(node.guard) == 0, "a write of entries hangs");
     expect(!node.raft.legacy.snapshot_taking, "the write of a snapshot hangs");

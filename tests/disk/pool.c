@@ -70,10 +70,10 @@ static void job_leave(enum job_state state, uint64_t steps)
 {
     struct job *job = pool.running;
     int error = errno;
-    void *save = NULL;
+    void *save = nullptr;
     job->state = state;
     job->due_step = pool.step + steps;
-    __sanitizer_start_switch_fiber(state == JOB_STATE_ENDED ? NULL : &save, pool.loop_stack,
+    __sanitizer_start_switch_fiber(state == JOB_STATE_ENDED ? nullptr : &save, pool.loop_stack,
                                    pool.loop_stack_len);
     CHECK(swapcontext(&job->context, &pool.loop_context) == 0);
     __sanitizer_finish_switch_fiber(save, &pool.loop_stack, &pool.loop_stack_len);
@@ -82,7 +82,7 @@ static void job_leave(enum job_state state, uint64_t steps)
 
 static void job_main(void)
 {
-    __sanitizer_finish_switch_fiber(NULL, &pool.loop_stack, &pool.loop_stack_len);
+    __sanitizer_finish_switch_fiber(nullptr, &pool.loop_stack, &pool.loop_stack_len);
     struct job *job = pool.running;
     job->kind->work_cb(job->work);
     job_leave(JOB_STATE_ENDED, draw_pause(job->kind));
@@ -97,12 +97,12 @@ static void job_enter(struct job *job)
             (stack_t){.ss_sp = pool.stacks[job - pool.jobs], .ss_size = STACK_LEN};
         makecontext(&job->context, job_main, 0);
     }
-    void *save = NULL;
+    void *save = nullptr;
     pool.running = job;
     __sanitizer_start_switch_fiber(&save, pool.stacks[job - pool.jobs], STACK_LEN);
     CHECK(swapcontext(&pool.loop_context, &job->context) == 0);
-    __sanitizer_finish_switch_fiber(save, NULL, NULL);
-    pool.running = NULL;
+    __sanitizer_finish_switch_fiber(save, nullptr, nullptr);
+    pool.running = nullptr;
 }
 
 static const struct kind *kind_of(uv_work_cb work_cb)
@@ -110,11 +110,11 @@ static const struct kind *kind_of(uv_work_cb work_cb)
     static const unsigned per_milles[] = {0, 30, 100, 300, 300, 700};
     static const unsigned steps[] = {1, 2, 3, 5, 9, 30};
     struct kind *kind = pool.kinds;
-    while (kind->work_cb != NULL && kind->work_cb != work_cb) {
+    while (kind->work_cb != nullptr && kind->work_cb != work_cb) {
         kind++;
         CHECK(kind < pool.kinds + KINDS_MAX);
     }
-    if (kind->work_cb == NULL) {
+    if (kind->work_cb == nullptr) {
         kind->work_cb = work_cb;
         kind->pause_per_mille = per_milles[between(0, 5)];
         kind->pause_steps_max = steps[between(0, 5)];
@@ -178,7 +178,7 @@ bool pool_is_empty(void)
 
 void pool_pause(void)
 {
-    uint64_t steps = pool.running != NULL ? draw_pause(pool.running->kind) : 0;
+    uint64_t steps = pool.running != nullptr ? draw_pause(pool.running->kind) : 0;
     if (steps > 0) {
         job_leave(JOB_STATE_PAUSED, steps - 1); /* with 0, only the other due jobs may come first */
     }
@@ -186,21 +186,21 @@ void pool_pause(void)
 
 unsigned pool_running(void)
 {
-    return pool.running != NULL ? pool.running->number : 0;
+    return pool.running != nullptr ? pool.running->number : 0;
 }
 
 WRAP(int, uv_queue_work, uv_loop_t *loop, uv_work_t *work, uv_work_cb work_cb,
      uv_after_work_cb after_cb)
 {
-    struct job *job = NULL;
+    struct job *job = nullptr;
     for (struct job *slot = pool.jobs; slot < pool.jobs + JOBS_MAX; slot++) {
         if (slot->state == JOB_STATE_FREE) {
-            job = job != NULL ? job : slot;
+            job = job != nullptr ? job : slot;
         } else {
             expect(slot->work != work, "a request is queued twice, which breaks libuv's queue");
         }
     }
-    CHECK(job != NULL);
+    CHECK(job != nullptr);
     work->loop = loop;
     job->state = JOB_STATE_QUEUED;
     job->number = ++pool.queued_count;
@@ -244,7 +244,7 @@ WRAP(int, uv_timer_start, uv_timer_t *timer, uv_timer_cb cb, uint64_t after_ms, 
 /* With these two, disk_fail() blocks a job as it would block a thread. */
 WRAP(int, uv_thread_equal, const uv_thread_t *one, const uv_thread_t *other)
 {
-    return pool.running == NULL && real_uv_thread_equal(one, other);
+    return pool.running == nullptr && real_uv_thread_equal(one, other);
 }
 
 WRAP(int, pause, void)

@@ -80,7 +80,7 @@ static struct copy *find_copy(ino_t inode)
             return &power->copies[idx];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static size_t read_file(const char *path, uint8_t out_bytes[FILE_LEN_MAX])
@@ -95,7 +95,7 @@ static void keep_copy(const char *path)
 {
     struct stat about;
     CHECK(stat(path, &about) == 0);
-    if (find_copy(about.st_ino) == NULL) {
+    if (find_copy(about.st_ino) == nullptr) {
         CHECK(power->copy_count < COPIES_MAX);
         struct copy *copy = &power->copies[power->copy_count++];
         copy->inode = about.st_ino;
@@ -185,7 +185,7 @@ void power_note_sync(int fd)
     struct stat about;
     CHECK(fstat(fd, &about) == 0);
     struct copy *copy = find_copy(about.st_ino);
-    if (copy != NULL) {
+    if (copy != nullptr) {
         const struct copy *last = &power->copies[--power->copy_count];
         memmove(copy, last, offsetof(struct copy, bytes) + last->len);
     }
@@ -232,14 +232,14 @@ static void tear_files(const char *subdir, unsigned lost_per_mille)
 {
     char path[PATH_LEN];
     int dir_len = snprintf(path, sizeof path, "%s/%s", world->dir, subdir);
-    struct dirent **names = NULL;
-    int count = scandir(path, &names, NULL, alphasort); /* sorted, so that a seed replays */
+    struct dirent **names = nullptr;
+    int count = scandir(path, &names, nullptr, alphasort); /* sorted, so that a seed replays */
     for (int idx = 0; idx < count; idx++) {
         (void)snprintf(path + dir_len, sizeof path - (size_t)dir_len, "%s", names[idx]->d_name);
         struct stat about;
         CHECK(stat(path, &about) == 0);
         struct copy *copy = find_copy(about.st_ino);
-        if (copy != NULL) {
+        if (copy != nullptr) {
             tear_file(path, copy, lost_per_mille);
         }
         free(names[idx]);

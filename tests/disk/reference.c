@@ -195,10 +195,10 @@ void reference_check_loaded(const struct loaded *loaded)
     expect(loaded->term > promised->term || promised->vote == 0 || loaded->vote == promised->vote,
            "the vote of term %llu is lost", promised->term);
 
-    raft_index covered = loaded->snapshot != NULL ? loaded->snapshot->index : 0;
+    raft_index covered = loaded->snapshot != nullptr ? loaded->snapshot->index : 0;
     expect(covered >= promised->snapshot_index, "the snapshot at %llu is lost",
            promised->snapshot_index);
-    if (loaded->snapshot != NULL) {
+    if (loaded->snapshot != nullptr) {
         reference_check_snapshot(loaded->snapshot);
     }
 

@@ -20,17 +20,17 @@ int main(int argc, char **argv)
     struct tenure_permit_call ask = {.call = {.ns = argv[1],
                                               .items = &item,
                                               .item_count = 1,
-                                              .ttl_ms = strtoull(argv[2], NULL, 10)}};
-    struct tenure_client *client = NULL;
-    struct tenure_reply *reply = NULL;
+                                              .ttl_ms = strtoull(argv[2], nullptr, 10)}};
+    struct tenure_client *client = nullptr;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     bool has_failed = tenure_client_create(&options, &client, &failure) != TENURE_ERROR_NONE;
     struct rlimit files;
     (void)getrlimit(RLIMIT_NOFILE, &files);
     const char *fill = getenv("FILL_FILES");
-    if (!has_failed && fill != NULL && fill[0] != '\0') {
+    if (!has_failed && fill != nullptr && fill[0] != '\0') {
         if (strcmp(fill, "after a try") == 0) {
-            (void)tenure_acquire(client, &ask, &reply, NULL);
+            (void)tenure_acquire(client, &ask, &reply, nullptr);
         }
         (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, files.rlim_max});
     }

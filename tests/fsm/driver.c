@@ -30,7 +30,7 @@ struct driver *driver_create(const struct settings *settings)
         .kind = OP_KIND_BOOTSTRAP,
         .identity = driver_identity(1, 1),
         .token_floor = 1000,
-        .settings = settings != NULL ? *settings : settings_default(),
+        .settings = settings != nullptr ? *settings : settings_default(),
     };
     assert_int_equal(driver_run(driver, &birth).status, STATUS_OK);
     driver->origin = driver_run(driver, &(struct op){.kind = OP_KIND_OPEN_ORIGIN}).origin;
@@ -89,7 +89,7 @@ struct result driver_repeat(struct driver *driver, const struct op *op, uint64_t
 void driver_pass(struct driver *driver, uint64_t ms)
 {
     driver->clock_ms += ms;
-    apply_entry(driver, NULL, 0);
+    apply_entry(driver, nullptr, 0);
 }
 
 struct op driver_op(enum op_kind kind, const struct ask *ask, struct key_item *out_item)
@@ -99,7 +99,7 @@ struct op driver_op(enum op_kind kind, const struct ask *ask, struct key_item *o
                  kind == OP_KIND_ACQUIRE;
     struct op op = {
         .kind = kind,
-        .ns = slice_text(ask->ns != NULL ? ask->ns : NAMESPACE_DEFAULT),
+        .ns = slice_text(ask->ns != nullptr ? ask->ns : NAMESPACE_DEFAULT),
         .destroy = ask->destroy,
         .adopt = ask->adopt,
         .grace_ms = ask->grace_ms,
@@ -107,23 +107,23 @@ struct op driver_op(enum op_kind kind, const struct ask *ask, struct key_item *o
         .redis = ask->redis,
         .add = ask->add,
         .ticket = ask->ticket,
-        .remote = ask->late || ask->seen != NULL,
+        .remote = ask->late || ask->seen != nullptr,
         .fence_permits = ask->fence_permits,
-        .ordered = ask->seen != NULL,
-        .seen = ask->seen != NULL ? *ask->seen : (struct position){0},
+        .ordered = ask->seen != nullptr,
+        .seen = ask->seen != nullptr ? *ask->seen : (struct position){0},
         .may_be_late = ask->late,
         .permits = ask->permits,
         .permit_count = ask->permit_count,
         .has_set_version = ask->has_set_version,
         .set_version = ask->set_version,
     };
-    if (ask->owner != NULL) {
+    if (ask->owner != nullptr) {
         op.owner = slice_text(ask->owner);
     }
     if (timed) {
         op.ttl_ms = ask->ttl_ms != 0 ? ask->ttl_ms : DRIVER_TTL_MS;
     }
-    if (ask->key != NULL) {
+    if (ask->key != nullptr) {
         *out_item = (struct key_item){
             .key = slice_text(ask->key),
             .has_if_token = ask->guarded,
@@ -229,7 +229,7 @@ struct fsm *driver_round_trip(const struct driver *driver)
     snapshot_encode(driver->fsm, &bytes);
     assert_int_equal(bytes.len % 8, 0);
     assert_true(bytes.len <= snapshot_len_estimate(driver->fsm));
-    struct fsm *fsm = NULL;
+    struct fsm *fsm = nullptr;
     uint32_t version = 0;
     const char *why = "";
     static const struct hash_key hash_key = {{0}};
@@ -277,8 +277,8 @@ static void apply_entry(struct driver *driver, const struct command *commands, u
     assert_int_equal(driver->place, count);
     buf_deinit(&body);
     buf_deinit(&bytes);
-    const char *broken = driver->unchecked ? NULL : invariants_check(driver->fsm);
-    if (broken != NULL) {
+    const char *broken = driver->unchecked ? nullptr : invariants_check(driver->fsm);
+    if (broken != nullptr) {
         fail_msg("after entry %" PRIu64 ": %s", driver->index, broken);
     }
 }

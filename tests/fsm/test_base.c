@@ -22,9 +22,9 @@ UNIT(test_base__slices_compare_by_bytes_then_length)
     assert_true(slice_compare(slice_text(""), slice_text("a")) < 0);
     assert_true(slice_compare(slice_text("\xff"), slice_text("a")) > 0); /* bytes are unsigned */
     assert_int_equal(slice_compare(slice_text("x"), slice_text("x")), 0);
-    assert_true(slice_equal(slice_from(NULL, 0), slice_text("")));
+    assert_true(slice_equal(slice_from(nullptr, 0), slice_text("")));
     assert_true(slice_starts_with(slice_text("abc"), slice_text("ab")));
-    assert_true(slice_starts_with(slice_text("abc"), slice_from(NULL, 0)));
+    assert_true(slice_starts_with(slice_text("abc"), slice_from(nullptr, 0)));
     assert_false(slice_starts_with(slice_text("ab"), slice_text("abc")));
 }
 
@@ -156,7 +156,7 @@ UNIT(test_base__heap_yields_the_smallest_first)
     }
     uint64_t last = 0;
     size_t count = 0;
-    while (heap_min(&heap) != NULL) {
+    while (heap_min(&heap) != nullptr) {
         struct weight *weight = (struct weight *)(void *)heap_min(&heap);
         assert_true(weight->value >= last);
         last = weight->value;
@@ -247,7 +247,7 @@ UNIT(test_base__hash64_keyed_depends_on_both_words_of_the_key)
     static const struct hash_key keys[] = {{{0, 0}}, {{1, 0}}, {{0, 1}}};
     assert_true(hash64_keyed(&keys[0], "abc", 3) != hash64_keyed(&keys[1], "abc", 3));
     assert_true(hash64_keyed(&keys[0], "abc", 3) != hash64_keyed(&keys[2], "abc", 3));
-    assert_true(hash64_keyed(&keys[0], NULL, 0) != hash64_keyed(&keys[0], "\0", 1));
+    assert_true(hash64_keyed(&keys[0], nullptr, 0) != hash64_keyed(&keys[0], "\0", 1));
 }
 
 UNIT(test_base__rng_repeats_from_its_seed)

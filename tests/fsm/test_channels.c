@@ -10,7 +10,7 @@ static struct driver *driver;
 static int setup(void **state)
 {
     (void)state;
-    driver = driver_create(NULL);
+    driver = driver_create(nullptr);
     driver_pass(driver, 100);
     return 0;
 }

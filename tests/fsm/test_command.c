@@ -27,7 +27,7 @@ static struct op valid_op(enum op_kind kind, struct key_item *item)
         op.key_count = 1;
     }
     if (kind == OP_KIND_PURGE) {
-        op.owner = slice_from(NULL, 0);
+        op.owner = slice_from(nullptr, 0);
     }
     return op;
 }
@@ -164,7 +164,7 @@ UNIT(test_command__meta_and_identity_have_their_lengths)
     assert_int_equal(op_validate(&op, &violation), STATUS_INVALID);
     assert_string_equal(violation.field, "meta");
     assert_string_equal(violation.rule, RULE_META);
-    item.meta = slice_from(NULL, 0);
+    item.meta = slice_from(nullptr, 0);
     item.identity = slice_from(text_of_a, 33);
     assert_int_equal(op_validate(&op, &violation), STATUS_INVALID);
     assert_string_equal(violation.field, "identity");
@@ -183,7 +183,7 @@ UNIT(test_command__meta_goes_only_where_something_is_written)
         } else {
             assert_refused(&op, "meta", "m", RULE_META_WHERE);
         }
-        item.meta = slice_from(NULL, 0);
+        item.meta = slice_from(nullptr, 0);
         item.identity = slice_text("i");
         if (writes) {
             assert_ok(&op);

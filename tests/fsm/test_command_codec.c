@@ -7,7 +7,7 @@
 
 static void assert_slice_equal(struct slice a, struct slice b)
 {
-    assert_true((a.base == NULL) == (b.base == NULL)); /* absent stays absent, empty empty */
+    assert_true((a.base == nullptr) == (b.base == nullptr)); /* absent stays absent, empty empty */
     assert_true(slice_equal(a, b));
 }
 

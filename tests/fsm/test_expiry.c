@@ -35,15 +35,15 @@ static void make_elements(struct element *elements)
 
 static void check_first(const struct expiry *expiry, const struct element *elements)
 {
-    const struct element *first = NULL;
+    const struct element *first = nullptr;
     for (unsigned i = 0; i < ELEMENTS; i++) {
         if (expiry_contains(&elements[i].node) &&
-            (first == NULL || first_of(&elements[i], first))) {
+            (first == nullptr || first_of(&elements[i], first))) {
             first = &elements[i];
         }
     }
-    assert_ptr_equal(expiry_first(expiry), first == NULL ? NULL : &first->node);
-    assert_true(expiry_first_ms(expiry) == (first == NULL ? EXPIRY_NEVER : first->at_ms));
+    assert_ptr_equal(expiry_first(expiry), first == nullptr ? nullptr : &first->node);
+    assert_true(expiry_first_ms(expiry) == (first == nullptr ? EXPIRY_NEVER : first->at_ms));
 }
 
 static bool on_due(void *ctx, struct expiry_node *node)
@@ -120,11 +120,11 @@ UNIT(test_expiry__many_moves_at_once)
     assert_false(expiry_consistent(&expiry));
     expiry_reorder(&expiry);
     assert_true(expiry_consistent(&expiry));
-    const struct element *last = NULL;
+    const struct element *last = nullptr;
     struct expiry_node *node;
-    while ((node = expiry_first(&expiry)) != NULL) {
+    while ((node = expiry_first(&expiry)) != nullptr) {
         const struct element *element = CONTAINER_OF(node, struct element, node);
-        assert_true(last == NULL || first_of(last, element));
+        assert_true(last == nullptr || first_of(last, element));
         last = element;
         expiry_remove(&expiry, node);
     }

@@ -47,7 +47,7 @@ static void load_from_snapshot(struct driver *driver)
 
 UNIT(test_dedupe__a_million_requests_of_one_node_leave_what_is_unconfirmed)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     driver->unchecked = true;
     struct key_item item;
     struct op op = take_op("A", &item);
@@ -72,7 +72,7 @@ UNIT(test_dedupe__a_million_requests_of_one_node_leave_what_is_unconfirmed)
 
 UNIT(test_dedupe__ten_thousand_starts_leave_an_hour_of_origins)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     driver->unchecked = true;
     uint64_t hour = ORIGIN_RETENTION_MS_DEFAULT / START_MS;
     uint64_t origins[STARTS];

@@ -60,7 +60,7 @@ static const struct row rows[] = {
 
 static int setup(void **state)
 {
-    *state = driver_create(NULL);
+    *state = driver_create(nullptr);
     return 0;
 }
 
@@ -132,7 +132,7 @@ UNIT(test_fsm__every_cell_of_the_decision_table)
     for (size_t r = 0; r < sizeof rows / sizeof rows[0]; r++) {
         for (enum before before = BEFORE_ABSENT; before < BEFORE_COUNT; before++) {
             const struct row *row = &rows[r];
-            struct driver *driver = driver_create(NULL);
+            struct driver *driver = driver_create(nullptr);
             uint64_t token = arrange(driver, before);
             driver_pass(driver, 100);
             struct outcome outcome =

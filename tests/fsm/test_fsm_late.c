@@ -11,7 +11,7 @@ static struct outcome first; /* the grant of "k" to "a", for 60 s */
 static int setup(void **state)
 {
     (void)state;
-    driver = driver_create(NULL);
+    driver = driver_create(nullptr);
     first = CLAIM(driver, .owner = "a", .key = "k", .ttl_ms = 60000);
     return 0;
 }
@@ -123,7 +123,7 @@ static enum status ordered(enum op_kind kind, const char *owner, struct position
 {
     struct key_item item;
     struct ask ask = {
-        .owner = owner, .key = kind != OP_KIND_RELEASE_ALL ? "k" : NULL, .seen = &seen};
+        .owner = owner, .key = kind != OP_KIND_RELEASE_ALL ? "k" : nullptr, .seen = &seen};
     struct op op = driver_op(kind, &ask, &item);
     return driver_run(driver, &op).status;
 }

@@ -8,7 +8,7 @@
 
 static int setup(void **state)
 {
-    *state = driver_create(NULL);
+    *state = driver_create(nullptr);
     return 0;
 }
 
@@ -254,7 +254,7 @@ UNIT_WITH(test_settle__a_number_not_applied_is_void_for_ever, setup, teardown)
 
 static void check_settle(enum op_kind kind, const struct ask *ask, bool held, bool ended)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     if (held) {
         (void)TAKE(driver, .owner = "A", .key = "k");
     }

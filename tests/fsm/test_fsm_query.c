@@ -37,7 +37,7 @@ static void check_list(const struct driver *driver, const struct fsm_filter *fil
 
 static int setup(void **state)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     (void)TAKE(driver, .owner = "B", .key = "b/2");
     (void)TAKE(driver, .owner = "A", .key = "a");
     (void)CLAIM(driver, .owner = "A", .key = "b/1", .destroy = true);
@@ -92,8 +92,8 @@ UNIT_WITH(test_query__a_read_ahead_of_the_table_hides_what_is_due_and_says_so, s
     assert_false(fsm_query_shows_due(driver->fsm, ns, key, true, 10));
     assert_true(fsm_query_shows_due(driver->fsm, ns, key, true, 11));
     assert_false(fsm_query_shows_due(driver->fsm, ns, slice_text("a"), true, 11));
-    assert_true(fsm_query_shows_due(driver->fsm, ns, slice_from(NULL, 0), false, 11));
-    assert_false(fsm_query_shows_due(driver->fsm, ns, slice_from(NULL, 0), false, 10));
+    assert_true(fsm_query_shows_due(driver->fsm, ns, slice_from(nullptr, 0), false, 11));
+    assert_false(fsm_query_shows_due(driver->fsm, ns, slice_from(nullptr, 0), false, 10));
     assert_false(fsm_query_shows_due(driver->fsm, ns, slice_text("b"), false, 11));
     assert_false(fsm_query_shows_due(driver->fsm, slice_text("other"), key, false, 11));
     assert_false(fsm_query_shows_due(driver->fsm, slice_text("ghost"), key, false, 11));
@@ -122,10 +122,10 @@ UNIT_WITH(test_query__lists_by_prefix_owner_and_state, setup, teardown)
     check_list(driver, &filter, "b/1 b/3 ");
     filter.state = LEASE_STATE_DEL;
     check_list(driver, &filter, "b/1 ");
-    filter.prefix = slice_from(NULL, 0);
+    filter.prefix = slice_from(nullptr, 0);
     filter.state = LEASE_STATE_OWN;
     check_list(driver, &filter, "a b b/3 c \xc3\xa4 ");
-    filter.owner = slice_from(NULL, 0);
+    filter.owner = slice_from(nullptr, 0);
     check_list(driver, &filter, "a b b/2 b/3 c \xc3\xa4 ");
     filter.state = LEASE_STATE_DEL;
     check_list(driver, &filter, "b/1 ");
@@ -242,10 +242,10 @@ static bool on_any(void *ctx, const struct lease_view *view)
 {
     struct walk *walk = ctx;
     const struct fsm_filter *filter = walk->filter;
-    bool passes = (filter->owner.base == NULL || slice_equal(filter->owner, view->owner)) &&
+    bool passes = (filter->owner.base == nullptr || slice_equal(filter->owner, view->owner)) &&
                   (filter->state == 0 || filter->state == view->state) &&
                   slice_starts_with(view->key, filter->prefix) &&
-                  (filter->after.base == NULL || slice_compare(view->key, filter->after) > 0);
+                  (filter->after.base == nullptr || slice_compare(view->key, filter->after) > 0);
     if (passes) {
         walk_add(walk, view);
     }
@@ -291,18 +291,18 @@ static void check_filter(const struct driver *driver, const struct fsm_filter *f
 
 static void check_filters(const struct driver *driver, uint64_t now_ms)
 {
-    static const char *const owners[] = {NULL, "A", "B", "nobody"};
-    static const char *const prefixes[] = {NULL, "", "m000", "x"};
-    static const char *const afters[] = {NULL, "f00010", "m00011", "z"};
+    static const char *const owners[] = {nullptr, "A", "B", "nobody"};
+    static const char *const prefixes[] = {nullptr, "", "m000", "x"};
+    static const char *const afters[] = {nullptr, "f00010", "m00011", "z"};
     for (unsigned i = 0; i < 4 * 4 * 4 * 3; i++) {
         const char *owner = owners[i % 4];
         const char *prefix = prefixes[i / 4 % 4];
         const char *after = afters[i / 16 % 4];
         struct fsm_filter filter = {.ns = slice_text(NAMESPACE_DEFAULT),
                                     .state = (enum lease_state)(i / 64)};
-        filter.owner = owner == NULL ? filter.owner : slice_text(owner);
-        filter.prefix = prefix == NULL ? filter.prefix : slice_text(prefix);
-        filter.after = after == NULL ? filter.after : slice_text(after);
+        filter.owner = owner == nullptr ? filter.owner : slice_text(owner);
+        filter.prefix = prefix == nullptr ? filter.prefix : slice_text(prefix);
+        filter.after = after == nullptr ? filter.after : slice_text(after);
         check_filter(driver, &filter, now_ms);
     }
 }

@@ -43,7 +43,7 @@ static struct names woken(const struct driver *driver)
 {
     struct names names = {0};
     for (uint32_t i = 0; i < fsm_wakeup_count(driver->fsm); i++) {
-        if (fsm_wakeup(driver->fsm, i).owner.base != NULL) {
+        if (fsm_wakeup(driver->fsm, i).owner.base != nullptr) {
             add_name(&names, fsm_wakeup(driver->fsm, i).owner, "");
         }
     }

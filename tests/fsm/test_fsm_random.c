@@ -69,7 +69,7 @@ static void run_with_snapshots(uint64_t seed)
         assert_true(fsm_next_due_ms(stays->fsm) == fsm_next_due_ms(reloads->fsm));
         assert_true(fsm_timed(stays->fsm) == fsm_timed(reloads->fsm));
         const char *broken = invariants_check_step(before, stays->fsm);
-        if (broken != NULL) {
+        if (broken != nullptr) {
             fail_msg("seed %" PRIu64 " step %u: %s", seed, step, broken);
         }
         if (result.position.index == stays->index) {
@@ -175,7 +175,7 @@ static struct result twin_run(struct twin *twin, const struct op *shape, uint64_
             items[i].if_token = twin->tokens[ns][key_number(items[i].key)];
         }
     }
-    op.keys = op.key_count > 0 ? items : NULL;
+    op.keys = op.key_count > 0 ? items : nullptr;
     if (op.has_set_version) {
         op.set_version = twin->versions[ns][owner_number(op.owner)];
     }

@@ -21,7 +21,7 @@ static bool million; /* set by the option --million */
 
 static int set_up(void **state)
 {
-    *state = driver_create(NULL);
+    *state = driver_create(nullptr);
     return 0;
 }
 
@@ -249,13 +249,13 @@ static void cycle(struct driver *driver, uint32_t first, bool one_key)
         };
     }
     struct entry entry = {.commands = commands, .command_count = 2 * CYCLES_OF_ENTRY};
-    fsm_apply(driver->fsm, ++driver->index, &entry, NULL, NULL);
+    fsm_apply(driver->fsm, ++driver->index, &entry, nullptr, nullptr);
 }
 
 /* The clock stands, so that nothing is forgotten by age. */
 static void expect_flat_memory(uint32_t cycles, bool one_key)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     (void)TAKE(driver, .redis = true, .ns = DB, .key = "stays", .owner = "a");
     uint64_t token = fsm_token(driver->fsm);
     struct fsm_stats early = {0};

@@ -5,7 +5,7 @@
 
 static int setup(void **state)
 {
-    *state = driver_create(NULL);
+    *state = driver_create(nullptr);
     return 0;
 }
 
@@ -108,7 +108,7 @@ UNIT_WITH(test_renew_all__names_every_way_to_leave, setup, teardown)
     assert_departure(&result, 4, "6", tokens[5], END_REASON_EXPIRED);
     assert_true(result.set_version > version);
     version = result.set_version;
-    (void)PURGE(driver, .key = NULL);
+    (void)PURGE(driver, .key = nullptr);
     result = renew_all_since(driver, version);
     assert_int_equal(result.count, 0);
     assert_int_equal(result.departure_count, 2);
@@ -314,14 +314,14 @@ UNIT(test_purge__ends_every_lease_of_the_namespace_markers_too)
     (void)TAKE(driver, .owner = "A", .key = "elsewhere", .ns = "other");
     (void)TAKE(driver, .owner = "A", .key = "due", .ttl_ms = 10);
     driver->clock_ms = 20;
-    struct result result = PURGE(driver, .key = NULL);
+    struct result result = PURGE(driver, .key = nullptr);
     assert_int_equal(result.count, 4);
     struct lease_view view;
     assert_false(driver_owner(driver, "marker", &view));
     assert_int_equal(TAKE(driver, .owner = "C", .key = "marker").kind, OUTCOME_KIND_GRANTED);
     assert_int_equal(RENEW(driver, .owner = "A", .key = "elsewhere", .ns = "other").kind,
                      OUTCOME_KIND_RENEWED);
-    assert_int_equal(PURGE(driver, .key = NULL).count, 1); /* what C was granted */
+    assert_int_equal(PURGE(driver, .key = nullptr).count, 1); /* what C was granted */
     struct tombstone_view end;
     assert_true(fsm_query_tombstone(driver->fsm, slice_text(NAMESPACE_DEFAULT), slice_text("due"),
                                     &end));
@@ -335,7 +335,7 @@ UNIT_WITH(test_purge__is_a_loss_of_state_for_the_namespace, setup, teardown)
     (void)TAKE(driver, .owner = "A", .key = "old");
     (void)RELEASE(driver, .owner = "A", .key = "old");
     driver_pass(driver, 100);
-    (void)PURGE(driver, .key = NULL);
+    (void)PURGE(driver, .key = nullptr);
     driver_pass(driver, 30);
     const char *const keys[] = {"old", "never seen"};
     for (size_t i = 0; i < 2; i++) {
@@ -385,7 +385,7 @@ UNIT(test_purge__after_release_all_keeps_what_ended_first)
     driver->clock_ms = 10;
     assert_int_equal(RELEASE_ALL(driver, .owner = "A").count, 4);
     driver->clock_ms = 20;
-    assert_int_equal(PURGE(driver, .key = NULL).count, 4);
+    assert_int_equal(PURGE(driver, .key = nullptr).count, 4);
     struct tombstone_view end;
     struct slice ns = slice_text(NAMESPACE_DEFAULT);
     assert_true(fsm_query_tombstone(driver->fsm, ns, slice_text("a00003"), &end));

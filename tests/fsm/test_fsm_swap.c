@@ -7,7 +7,7 @@ static struct driver *driver;
 static int setup(void **state)
 {
     (void)state;
-    driver = driver_create(NULL);
+    driver = driver_create(nullptr);
     return 0;
 }
 
@@ -26,12 +26,12 @@ static struct outcome swap(struct outcome seen, const char *value, uint64_t ttl_
         .key = slice_text("k"),
         .has_if_token = seen.token != 0,
         .if_token = seen.token,
-        .meta = value != NULL ? slice_text(value) : (struct slice){0},
+        .meta = value != nullptr ? slice_text(value) : (struct slice){0},
     };
     struct op op = {.kind = OP_KIND_SWAP,
                     .redis = true,
                     .ns = slice_text("redis:0"),
-                    .owner = slice_text(value != NULL ? value : "unused"),
+                    .owner = slice_text(value != nullptr ? value : "unused"),
                     .ttl_ms = ttl_ms,
                     .if_expiry_ms = seen.expiry_ms,
                     .keys = &item,
@@ -48,7 +48,7 @@ UNIT_WITH(test_fsm_swap__creates_renews_replaces_and_ends, setup, teardown)
     struct outcome created = swap(absent, "a", 1000);
     assert_int_equal(created.kind, OUTCOME_KIND_GRANTED);
     assert_int_equal(fsm_format(driver->fsm), 4);
-    struct outcome renewed = swap(created, NULL, 2000);
+    struct outcome renewed = swap(created, nullptr, 2000);
     assert_int_equal(renewed.kind, OUTCOME_KIND_RENEWED);
     assert_int_equal(renewed.token, created.token);
     assert_int_equal(renewed.expiry_ms, 2000);
@@ -57,7 +57,7 @@ UNIT_WITH(test_fsm_swap__creates_renews_replaces_and_ends, setup, teardown)
     assert_int_equal(replaced.kind, OUTCOME_KIND_GRANTED);
     assert_true(replaced.token > created.token);
     assert_int_equal(replaced.expiry_ms, 2000);
-    assert_int_equal(swap(replaced, NULL, 0).kind, OUTCOME_KIND_RELEASED);
+    assert_int_equal(swap(replaced, nullptr, 0).kind, OUTCOME_KIND_RELEASED);
     assert_int_equal(swap(absent, "c", 10).kind, OUTCOME_KIND_GRANTED);
 }
 
@@ -65,14 +65,14 @@ UNIT_WITH(test_fsm_swap__any_change_since_the_read_refuses_it, setup, teardown)
 {
     struct outcome first = swap(absent, "same", 1000);
     assert_int_equal(swap(absent, "same", 1000).kind, OUTCOME_KIND_LAPSED);
-    assert_int_equal(swap(first, NULL, 0).kind, OUTCOME_KIND_RELEASED);
+    assert_int_equal(swap(first, nullptr, 0).kind, OUTCOME_KIND_RELEASED);
     struct outcome second = swap(absent, "same", 1000);
     assert_int_equal(second.expiry_ms, first.expiry_ms);
-    assert_int_equal(swap(first, NULL, 0).kind, OUTCOME_KIND_LAPSED);
-    struct outcome renewed = swap(second, NULL, 1001);
-    assert_int_equal(swap(second, NULL, 5000).kind, OUTCOME_KIND_LAPSED);
+    assert_int_equal(swap(first, nullptr, 0).kind, OUTCOME_KIND_LAPSED);
+    struct outcome renewed = swap(second, nullptr, 1001);
+    assert_int_equal(swap(second, nullptr, 5000).kind, OUTCOME_KIND_LAPSED);
     driver_pass(driver, 1002);
-    assert_int_equal(swap(renewed, NULL, 5000).kind, OUTCOME_KIND_LAPSED);
+    assert_int_equal(swap(renewed, nullptr, 5000).kind, OUTCOME_KIND_LAPSED);
 }
 
 UNIT_WITH(test_fsm_swap__a_teardown_marker_is_not_replaced, setup, teardown)
@@ -80,7 +80,7 @@ UNIT_WITH(test_fsm_swap__a_teardown_marker_is_not_replaced, setup, teardown)
     struct outcome marker =
         CLAIM(driver, .ns = "redis:0", .key = "k", .owner = "gw", .destroy = true, .redis = true);
     assert_int_equal(swap(marker, "other", 1000).kind, OUTCOME_KIND_TEARDOWN);
-    assert_int_equal(swap(swap(marker, NULL, 5000), NULL, 0).kind, OUTCOME_KIND_RELEASED);
+    assert_int_equal(swap(swap(marker, nullptr, 5000), nullptr, 0).kind, OUTCOME_KIND_RELEASED);
 }
 
 UNIT_WITH(test_fsm_swap__a_full_table_refuses_only_new_keys, setup, teardown)
@@ -93,6 +93,6 @@ UNIT_WITH(test_fsm_swap__a_full_table_refuses_only_new_keys, setup, teardown)
     assert_int_equal(driver_run(driver, &configure).status, STATUS_OK);
     held = swap(held, "b", 1000);
     assert_int_equal(held.kind, OUTCOME_KIND_GRANTED);
-    assert_int_equal(swap(held, NULL, 0).kind, OUTCOME_KIND_RELEASED);
+    assert_int_equal(swap(held, nullptr, 0).kind, OUTCOME_KIND_RELEASED);
     assert_int_equal(swap(absent, "a", 1000).kind, OUTCOME_KIND_UNAVAILABLE);
 }

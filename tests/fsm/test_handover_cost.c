@@ -48,7 +48,7 @@ static struct outcome ask(struct driver *driver, enum op_kind kind, unsigned idx
 /* Returns the calls of one handover: a release, the woken waiter's grant, and a new waiter. */
 static uint64_t cost(unsigned slots, unsigned waiters)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     driver->unchecked = true;
     unsigned holders = slots > 0 ? slots : 1;
     for (unsigned i = 0; i < holders + waiters; i++) {

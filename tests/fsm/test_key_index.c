@@ -31,10 +31,10 @@ static struct slice key_of_node(const struct key_index_node *node)
 static struct element *find(const struct key_index *index, const struct element *wanted)
 {
     struct key_index_node *node = key_index_chain(index, key_index_hash(index, key_of(wanted)));
-    while (node != NULL && CONTAINER_OF(node, struct element, node)->number != wanted->number) {
+    while (node != nullptr && CONTAINER_OF(node, struct element, node)->number != wanted->number) {
         node = node->next;
     }
-    return node == NULL ? NULL : CONTAINER_OF(node, struct element, node);
+    return node == nullptr ? nullptr : CONTAINER_OF(node, struct element, node);
 }
 
 static void put(struct key_index *index, struct element *element)
@@ -63,7 +63,7 @@ static void check_all(const struct key_index *index, struct element *elements)
 {
     assert_true(key_index_consistent(index));
     for (unsigned i = 0; i < ELEMENTS; i++) {
-        assert_ptr_equal(find(index, &elements[i]), elements[i].in ? &elements[i] : NULL);
+        assert_ptr_equal(find(index, &elements[i]), elements[i].in ? &elements[i] : nullptr);
     }
 }
 
@@ -185,7 +185,7 @@ UNIT(test_key_index__random_changes_match_a_plain_array)
         unsigned grow = phase % 2 == 0 ? 800 : 200;
         for (unsigned i = 0; i < 12000; i++) {
             struct element *element = &elements[rng_below(&rng, ELEMENTS)];
-            assert_ptr_equal(find(&index, element), element->in ? element : NULL);
+            assert_ptr_equal(find(&index, element), element->in ? element : nullptr);
             bool want = rng_chance(&rng, grow);
             if (want && !element->in) {
                 put(&index, element);
@@ -243,7 +243,7 @@ UNIT(test_key_index__keys_made_for_one_hash_key_are_scattered_by_another)
     unsigned longest = 0;
     for (size_t number = 0; number < index.bucket_count; number++) {
         unsigned len = 0;
-        for (const struct key_index_node *node = index.segments[0][number].first; node != NULL;
+        for (const struct key_index_node *node = index.segments[0][number].first; node != nullptr;
              node = node->next) {
             len++;
         }

@@ -45,7 +45,7 @@ static const struct element *first_in_from(unsigned idx)
     while (idx < ELEMENTS && !elements[idx].in) {
         idx++;
     }
-    return idx < ELEMENTS ? &elements[idx] : NULL;
+    return idx < ELEMENTS ? &elements[idx] : nullptr;
 }
 
 static void check_all(const struct key_order *order)

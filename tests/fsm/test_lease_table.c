@@ -33,7 +33,7 @@ static int teardown(void **state)
     struct tables *tables = *state;
     marks_deinit(&tables->marks);
     owner_index_deinit(&tables->owners);
-    for (struct tree_node *node = tree_first(&tables->table.namespaces); node != NULL;
+    for (struct tree_node *node = tree_first(&tables->table.namespaces); node != nullptr;
          node = tree_next(node)) {
         owner_free_all(CONTAINER_OF(node, struct lease_namespace, node));
     }
@@ -67,7 +67,7 @@ static void drop(struct tables *tables, struct lease *lease)
     struct mark *mark = mark_of(lease);
     owner_unlink(&tables->owners, lease, 0);
     lease_remove(&tables->table, lease);
-    if (mark != NULL) {
+    if (mark != nullptr) {
         mark_lease_gone(&tables->marks, mark);
     }
 }
@@ -126,7 +126,7 @@ UNIT_WITH(test_lease_table__first_due_is_by_expiry_then_namespace_then_key, setu
 {
     struct tables *tables = *state;
     struct lease *order[] = {
-        NULL,
+        nullptr,
         add(tables, "a", "A", "z", 20),
         add(tables, "b", "A", "k", 20),
         add(tables, "b", "A", "l", 20),
@@ -205,19 +205,19 @@ UNIT_WITH(test_lease_table__attachments_are_replaced_one_by_one, setup, teardown
     struct lease_grant grant = {.state = LEASE_STATE_OWN,
                                 .token = lease->token,
                                 .meta = slice_text("meta"),
-                                .identity = slice_from(NULL, 0)};
+                                .identity = slice_from(nullptr, 0)};
     lease_regrant(&tables->table, lease, lease->owner, &grant);
     assert_true(slice_equal(lease_meta(lease), slice_text("meta")));
     assert_null(lease_identity(lease).base);
     uint64_t digest = tables->table.lease_digest;
-    grant.meta = slice_from(NULL, 0);
+    grant.meta = slice_from(nullptr, 0);
     grant.identity = slice_from("", 0);
     lease_regrant(&tables->table, lease, lease->owner, &grant);
     assert_true(slice_equal(lease_meta(lease), slice_text("meta")));
     assert_non_null(lease_identity(lease).base);
     assert_int_equal(lease_identity(lease).len, 0);
     assert_true(digest != tables->table.lease_digest); /* empty is not absent */
-    grant.identity = slice_from(NULL, 0);
+    grant.identity = slice_from(nullptr, 0);
     lease_regrant(&tables->table, lease, lease->owner, &grant);
     assert_non_null(lease_identity(lease).base);
 }
@@ -318,7 +318,7 @@ UNIT_WITH(test_marks__a_lease_belongs_to_the_mark_that_was_set_first, setup, tea
     set_mark(tables, space, a1->owner, 1);
     struct lease *a2 = add(tables, "ns", "A", "3", 10);
     assert_true(lease_marked(a1) && !lease_marked(b1) && !lease_marked(a2));
-    set_mark(tables, space, NULL, 2);
+    set_mark(tables, space, nullptr, 2);
     struct lease *b2 = add(tables, "ns", "B", "4", 10);
     set_mark(tables, space, b1->owner, 1);
     struct lease *a3 = add(tables, "ns", "A", "5", 10);

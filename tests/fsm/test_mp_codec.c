@@ -73,7 +73,7 @@ UNIT(test_mp_codec__arrays_and_bytes_are_written_as_msgpack_c_does)
         (void)msgpack_pack_bin_with_body(&packer, zeros(lens[i]).base, lens[i]);
         mp_write_optional_bin(&ours, zeros(lens[i]));
         (void)msgpack_pack_bin_with_body(&packer, zeros(lens[i]).base, lens[i]);
-        mp_write_optional_bin(&ours, slice_from(NULL, 0));
+        mp_write_optional_bin(&ours, slice_from(nullptr, 0));
         (void)msgpack_pack_nil(&packer);
         assert_written_as(&ours, &theirs);
         struct mp_reader reader = mp_reader_of(buf_slice(&ours));
@@ -95,7 +95,7 @@ static void write_some(struct buf *out)
     mp_write_u64(out, UINT64_MAX);
     mp_write_bin(out, slice_text("bytes"));
     mp_write_array(out, 17);
-    mp_write_optional_bin(out, slice_from(NULL, 0));
+    mp_write_optional_bin(out, slice_from(nullptr, 0));
     mp_write_u64(out, 300);
     mp_write_bool(out, true);
     mp_write_bin(out, zeros(300));
@@ -113,7 +113,7 @@ UNIT(test_mp_codec__a_buffer_that_is_too_small_overflows)
         write_some(&small);
         assert_int_equal(buf_overflown(&small), max < whole.len);
         assert_true(small.len <= max);
-        assert_memory_equal(small.base == NULL ? whole.base : small.base, whole.base, small.len);
+        assert_memory_equal(small.base == nullptr ? whole.base : small.base, whole.base, small.len);
         buf_deinit(&small);
     }
     buf_deinit(&whole);
@@ -125,7 +125,7 @@ static void read_some(struct mp_reader *reader)
     assert_true(mp_read_u64(reader) == UINT64_MAX || reader->failed);
     assert_true(slice_equal(mp_read_bin(reader), slice_text("bytes")) || reader->failed);
     assert_true(mp_read_array(reader) == 17 || reader->failed);
-    assert_true(mp_read_optional_bin(reader).base == NULL || reader->failed);
+    assert_true(mp_read_optional_bin(reader).base == nullptr || reader->failed);
     assert_true(mp_read_u64(reader) == 300 || reader->failed);
     assert_true(mp_read_bool(reader) || reader->failed);
     assert_true(mp_read_bin(reader).len == 300 || reader->failed);
@@ -261,7 +261,7 @@ UNIT(test_mp_codec__ranges_and_what_stands_for_a_failure)
     assert_int_equal(mp_read_bin(&reader).len, 0);
     assert_false(mp_read_bool(&reader));
     assert_false(mp_done(&reader));
-    reader = mp_reader_of(slice_from(NULL, 0));
+    reader = mp_reader_of(slice_from(nullptr, 0));
     assert_true(mp_done(&reader));
     assert_false(mp_read_lead(&reader, 0));
     (void)mp_read_bin(&reader);

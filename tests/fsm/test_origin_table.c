@@ -49,7 +49,7 @@ UNIT(test_origin_table__finds_what_is_kept_whatever_the_order)
         assert_int_equal(table.outcome_count, count);
         assert_int_equal(origin->results_len, count * 6);
         for (uint64_t probe = 1; probe <= 200; probe++) {
-            bool there = origin_outcome_find(origin, probe) != NULL;
+            bool there = origin_outcome_find(origin, probe) != nullptr;
             assert_int_equal(there, kept[probe] && probe > confirmed);
         }
     }
@@ -88,7 +88,7 @@ UNIT(test_origin_table__numbers_are_in_their_order)
         (void)origin_open(&table, numbers[i], 0, at(i + 1));
     }
     uint64_t before = 0;
-    for (struct tree_node *node = tree_first(&table.origins); node != NULL;
+    for (struct tree_node *node = tree_first(&table.origins); node != nullptr;
          node = tree_next(node)) {
         struct origin *origin = CONTAINER_OF(node, struct origin, node);
         assert_true(origin->number > before);

@@ -11,7 +11,7 @@ static struct driver *driver;
 static int setup(void **state)
 {
     (void)state;
-    driver = driver_create(NULL);
+    driver = driver_create(nullptr);
     return 0;
 }
 

@@ -12,7 +12,7 @@ static void assert_outcome_equal(const struct outcome *a, const struct outcome *
     assert_int_equal(a->token, b->token);
     assert_int_equal(a->expiry_ms, b->expiry_ms);
     assert_int_equal(a->held_before, b->held_before);
-    assert_true((a->holder.owner.base == NULL) == (b->holder.owner.base == NULL));
+    assert_true((a->holder.owner.base == nullptr) == (b->holder.owner.base == nullptr));
     assert_true(slice_equal(a->holder.owner, b->holder.owner));
     assert_int_equal(a->holder.state, b->holder.state);
     assert_int_equal(a->holder.token, b->holder.token);

@@ -45,7 +45,7 @@ static struct driver *full(void)
 static struct driver *invited(void)
 {
     static const uint8_t hash[INVITE_HASH_LEN] = {7, 8, 9};
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     struct settings settings = settings_default();
     settings.standbys_wanted = 0;
     settings.replace_after_ms = 5000;
@@ -76,7 +76,7 @@ static struct driver *invited_ephemeral(void)
 /* Permits and tickets, which need the fourth format. */
 static struct driver *queued(void)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     driver->clock_ms = 3;
     (void)CLAIM(driver, PRIVATE("a"), .meta = slice_text("meta"),
                 WITH(PERMIT("pool", 2, 3), EXCLUSIVE("lock")));
@@ -105,7 +105,7 @@ static void encode(const struct driver *driver, struct buf *out)
 
 static enum status decode(struct slice bytes, const char **out_why)
 {
-    struct fsm *fsm = NULL;
+    struct fsm *fsm = nullptr;
     uint32_t version = 0;
     enum status st = snapshot_decode(bytes, &no_hash_key, &fsm, &version, out_why);
     if (st == STATUS_OK) {
@@ -116,7 +116,7 @@ static enum status decode(struct slice bytes, const char **out_why)
 
 UNIT(test_snapshot__of_an_empty_machine_round_trips)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     fsm_destroy(driver_round_trip(driver));
     driver_destroy(driver);
 }
@@ -158,16 +158,16 @@ static void damage_every_byte(struct driver *driver)
     for (size_t i = 0; i < bytes.len; i++) {
         for (unsigned bit = 0; bit < 8; bit++) {
             bytes.base[i] ^= (uint8_t)(1u << bit);
-            const char *why = NULL;
+            const char *why = nullptr;
             enum status st = decode(buf_slice(&bytes), &why);
             uint32_t version = bytes_load_u32(bytes.base + 4);
             bool of_version = version < FORMAT_FIRST || version > FORMAT_VERSION;
             assert_int_equal(st, of_version ? STATUS_INCOMPATIBLE : STATUS_CORRUPT);
-            assert_true(of_version || why != NULL);
+            assert_true(of_version || why != nullptr);
             bytes.base[i] ^= (uint8_t)(1u << bit);
         }
     }
-    const char *why = NULL;
+    const char *why = nullptr;
     assert_int_equal(decode(buf_slice(&bytes), &why), STATUS_OK);
     buf_deinit(&bytes);
     driver_destroy(driver);
@@ -185,7 +185,7 @@ UNIT(test_snapshot__any_other_length_is_detected)
     struct driver *driver = full();
     struct buf bytes;
     encode(driver, &bytes);
-    const char *why = NULL;
+    const char *why = nullptr;
     for (size_t len = 0; len < bytes.len; len++) {
         assert_int_equal(decode(slice_from(bytes.base, len), &why), STATUS_CORRUPT);
     }
@@ -201,9 +201,9 @@ UNIT(test_snapshot__another_version_is_named)
     struct buf bytes;
     encode(driver, &bytes);
     bytes.base[4] = 9;
-    struct fsm *fsm = NULL;
+    struct fsm *fsm = nullptr;
     uint32_t version = 0;
-    const char *why = NULL;
+    const char *why = nullptr;
     assert_int_equal(snapshot_decode(buf_slice(&bytes), &no_hash_key, &fsm, &version, &why),
                      STATUS_INCOMPATIBLE);
     assert_int_equal(version, 9);
@@ -238,8 +238,8 @@ static void damage_and_reseal(struct driver *driver)
         for (size_t w = 0; w < sizeof wrong; w++) {
             bytes.base[i] = wrong[w];
             reseal(&bytes);
-            const char *why = NULL;
-            struct fsm *fsm = NULL;
+            const char *why = nullptr;
+            struct fsm *fsm = nullptr;
             uint32_t version = 0;
             enum status st = snapshot_decode(buf_slice(&bytes), &no_hash_key, &fsm, &version, &why);
             tries++;
@@ -277,7 +277,7 @@ static void swap_bytes(struct buf *bytes, const char *from, const char *to, size
 
 static void check_refused(const char *from, const char *to, const char *why_expected)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     (void)TAKE(driver, .owner = "owner-1", .key = "key-a1");
     (void)TAKE(driver, .owner = "owner-2", .key = "key-a2");
     driver->confirmed = driver->sequence;
@@ -285,7 +285,7 @@ static void check_refused(const char *from, const char *to, const char *why_expe
     struct buf bytes;
     encode(driver, &bytes);
     swap_bytes(&bytes, from, to, strlen(from));
-    const char *why = NULL;
+    const char *why = nullptr;
     assert_int_equal(decode(buf_slice(&bytes), &why), STATUS_CORRUPT);
     assert_string_equal(why, why_expected);
     buf_deinit(&bytes);
@@ -308,7 +308,7 @@ UNIT(test_snapshot__counters_near_their_end_are_refused)
 {
     struct driver *driver = full();
     struct buf bytes;
-    const char *why = NULL;
+    const char *why = nullptr;
     driver->fsm->token = 1ull << 63;
     encode(driver, &bytes);
     assert_int_equal(decode(buf_slice(&bytes), &why), STATUS_OK);
@@ -331,7 +331,7 @@ UNIT(test_snapshot__garbage_is_refused)
         for (size_t i = 0; i < len; i++) {
             bytes[i] = (uint8_t)rng_next(&rng);
         }
-        const char *why = NULL;
+        const char *why = nullptr;
         assert_int_equal(decode(slice_from(bytes, len), &why), STATUS_CORRUPT);
     }
 }
@@ -343,7 +343,7 @@ UNIT(test_snapshot__is_appended)
     buf_init(&bytes, MIB);
     buf_append_u64(&bytes, 7);
     snapshot_encode(driver->fsm, &bytes);
-    const char *why = NULL;
+    const char *why = nullptr;
     assert_int_equal(decode(slice_from(bytes.base + 8, bytes.len - 8), &why), STATUS_OK);
     buf_deinit(&bytes);
     driver_destroy(driver);
@@ -354,7 +354,7 @@ UNIT(test_snapshot__is_appended)
 UNIT(test_snapshot__has_its_bytes_and_its_digest)
 {
     struct golden *golden = golden_open("snapshots.hex");
-    struct driver *drivers[] = {driver_create(NULL), full(), invited(), invited_ephemeral(),
+    struct driver *drivers[] = {driver_create(nullptr), full(), invited(), invited_ephemeral(),
                                 queued(), ordered()};
     static const char *const names[][2] = {{"born", "born_digest"},
                                            {"full", "full_digest"},
@@ -380,7 +380,7 @@ UNIT(test_snapshot__has_its_bytes_and_its_digest)
 static void expect_hash_key(const struct fsm *fsm, const struct hash_key *hash_key)
 {
     assert_true(fsm->table.namespaces.count > 1);
-    for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;
+    for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != nullptr;
          node = tree_next(node)) {
         const struct lease_namespace *space = CONTAINER_OF(node, struct lease_namespace, node);
         assert_memory_equal(&space->keys.hash_key, hash_key, sizeof *hash_key);
@@ -396,7 +396,7 @@ UNIT(test_snapshot__is_loaded_under_the_hash_key_of_the_process)
     struct buf bytes;
     encode(driver, &bytes);
     for (unsigned i = 0; i < 2; i++) {
-        struct fsm *fsm = NULL;
+        struct fsm *fsm = nullptr;
         uint32_t version = 0;
         const char *why = "";
         assert_int_equal(

@@ -35,7 +35,7 @@ static void sliced_begin(struct sliced *sliced, const struct fsm *fsm)
 static void sliced_end(struct sliced *sliced)
 {
     snapshot_writer_destroy(sliced->writer);
-    sliced->writer = NULL;
+    sliced->writer = nullptr;
     buf_deinit(&sliced->expected);
     buf_deinit(&sliced->bytes);
 }
@@ -58,7 +58,7 @@ static void bed_write(struct bed *bed, size_t len_max)
 {
     for (unsigned idx = 0; idx < WRITERS; idx++) {
         struct sliced *sliced = &bed->sliced[idx];
-        if (sliced->writer == NULL) {
+        if (sliced->writer == nullptr) {
             sliced_begin(sliced, bed->driver->fsm);
         } else if (rng_chance(&bed->rng, 1)) {
             sliced_end(sliced);
@@ -71,7 +71,7 @@ static void bed_write(struct bed *bed, size_t len_max)
 static void bed_end(struct bed *bed)
 {
     for (unsigned idx = 0; idx < WRITERS; idx++) {
-        if (bed->sliced[idx].writer != NULL) {
+        if (bed->sliced[idx].writer != nullptr) {
             assert_true(sliced_step(&bed->sliced[idx], SIZE_MAX, bed->seed));
         }
     }
@@ -116,7 +116,7 @@ static void change_something(struct bed *bed)
     if (dice < 850) {
         ask.key = key;
         ask.ttl_ms = TTL_MS_MIN + rng_below(&bed->rng, small ? 10 : 600);
-        ask.meta = dice < 100 ? slice_text(key) : slice_from(NULL, 0);
+        ask.meta = dice < 100 ? slice_text(key) : slice_from(nullptr, 0);
         (void)driver_ask(bed->driver, OP_KIND_TAKE, &ask);
     } else if (dice < 900) {
         (void)driver_ask_set(bed->driver, OP_KIND_RENEW_ALL, &ask);
@@ -151,7 +151,7 @@ UNIT(test_snapshot_rows__so_do_commands_on_a_table_of_many_runs)
 
 UNIT(test_snapshot_rows__a_step_writes_no_more_than_a_record_beyond_its_length)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     driver->unchecked = true;
     driver_fill(driver, &(struct ask){.owner = "A", .key = "k"}, 5000);
     driver->confirmed = driver->sequence;
@@ -170,7 +170,7 @@ UNIT(test_snapshot_rows__a_step_writes_no_more_than_a_record_beyond_its_length)
 /* Otherwise a client that takes ascending keys fast enough could keep it from ever ending. */
 UNIT(test_snapshot_rows__new_keys_behind_the_last_one_are_not_walked)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     driver->unchecked = true;
     (void)TAKE(driver, .owner = "A", .key = "a");
     struct sliced sliced;

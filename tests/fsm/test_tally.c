@@ -29,7 +29,7 @@ UNIT(test_tally__sums_equal_those_of_a_count)
         uint64_t before = rng_below(&rng, NODES + 1);
         uint64_t now_ms = rng_below(&rng, 100);
         struct tally_sum expected = {.limit = PERMIT_ALL, .expiry_ms = UINT64_MAX};
-        const struct tally_node *expired = NULL;
+        const struct tally_node *expired = nullptr;
         for (uint64_t i = 0; i < NODES; i++) {
             const struct tally_sum *own = &nodes[i].own;
             if (tally_contains(&tally, i) && i < before) {
@@ -38,7 +38,7 @@ UNIT(test_tally__sums_equal_those_of_a_count)
                 expected.limit = min_u64(expected.limit, own->limit);
                 expected.expiry_ms = min_u64(expected.expiry_ms, own->expiry_ms);
             }
-            if (tally_contains(&tally, i) && expired == NULL && own->expiry_ms < now_ms) {
+            if (tally_contains(&tally, i) && expired == nullptr && own->expiry_ms < now_ms) {
                 expired = &nodes[i];
             }
         }

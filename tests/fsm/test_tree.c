@@ -56,7 +56,7 @@ static const struct element *expected_from(const struct element *elements, struc
             return &elements[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void check_order(const struct tree *tree, const struct element *elements)
@@ -96,11 +96,11 @@ UNIT(test_tree__stays_ordered_and_balanced_under_random_changes)
             element->in = !element->in;
             assert_int_equal(tree.count, count);
             const struct element *any = &elements[rng_below(&rng, ELEMENTS)];
-            assert_ptr_equal(tree_find(&tree, key_of(any)), any->in ? &any->node : NULL);
+            assert_ptr_equal(tree_find(&tree, key_of(any)), any->in ? &any->node : nullptr);
             const struct element *from = expected_from(elements, key_of(any), false);
             const struct element *after = expected_from(elements, key_of(any), true);
-            assert_ptr_equal(tree_find_from(&tree, key_of(any)), from ? &from->node : NULL);
-            assert_ptr_equal(tree_find_after(&tree, key_of(any)), after ? &after->node : NULL);
+            assert_ptr_equal(tree_find_from(&tree, key_of(any)), from ? &from->node : nullptr);
+            assert_ptr_equal(tree_find_after(&tree, key_of(any)), after ? &after->node : nullptr);
             if (step % 50 == 0) {
                 assert_true(tree_consistent(&tree));
                 check_order(&tree, elements);
@@ -135,7 +135,7 @@ UNIT(test_tree__an_empty_tree_has_nothing)
     tree_init(&tree);
     assert_null(tree_first(&tree));
     assert_null(tree_find(&tree, slice_text("a")));
-    assert_null(tree_find_from(&tree, slice_from(NULL, 0)));
+    assert_null(tree_find_from(&tree, slice_from(nullptr, 0)));
     assert_null(tree_find_after(&tree, slice_text("a")));
     assert_true(tree_consistent(&tree));
 }
@@ -146,7 +146,7 @@ UNIT(test_tree__the_empty_prefix_is_before_everything)
     struct tree_node node;
     tree_init(&tree);
     tree_insert(&tree, &node, slice_from("\0", 1));
-    assert_ptr_equal(tree_find_from(&tree, slice_from(NULL, 0)), &node);
+    assert_ptr_equal(tree_find_from(&tree, slice_from(nullptr, 0)), &node);
     assert_null(tree_find(&tree, slice_from("\0\0", 2)));
     assert_null(tree_find_from(&tree, slice_from("\0\0", 2)));
 }

@@ -45,8 +45,8 @@ static void try_certificate(struct slice text)
 static void try_wrapped(const char *label, struct slice der, void (*try_text)(struct slice text))
 {
     BIO *text = BIO_new(BIO_s_mem());
-    CHECK(text != NULL && PEM_write_bio(text, label, "", der.base, (long)der.len) > 0);
-    char *base = NULL;
+    CHECK(text != nullptr && PEM_write_bio(text, label, "", der.base, (long)der.len) > 0);
+    char *base = nullptr;
     long len = BIO_get_mem_data(text, &base);
     try_text(slice_from(base, (size_t)len));
     BIO_free(text);
@@ -56,10 +56,10 @@ static void try_screen(struct slice der)
 {
     struct buf chain = people_chain(der, 1);
     X509 *certificate =
-        key_screen_chain(buf_slice(&chain)) ? d2i_X509(NULL, &der.base, (long)der.len) : NULL;
-    EVP_PKEY *key = certificate != NULL ? X509_get0_pubkey(certificate) : NULL;
+        key_screen_chain(buf_slice(&chain)) ? d2i_X509(nullptr, &der.base, (long)der.len) : nullptr;
+    EVP_PKEY *key = certificate != nullptr ? X509_get0_pubkey(certificate) : nullptr;
     int spelled_out = 0;
-    if (key != NULL && EVP_PKEY_is_a(key, "EC")) {
+    if (key != nullptr && EVP_PKEY_is_a(key, "EC")) {
         CHECK(EVP_PKEY_get_int_param(key, "decoded-from-explicit", &spelled_out) == 1);
         CHECK(spelled_out == 0);
         CHECK(ASN1_STRING_get0_data(X509_get0_pubkey_bitstr(certificate))[0] == 4);

@@ -59,7 +59,7 @@ static struct fsm *born(struct result_decoder *results)
     const struct entry entry = {.commands = commands, .command_count = 3};
     struct fsm *fsm = fsm_create();
     fsm_apply(fsm, 1, &entry, on_result, results);
-    must(invariants_check(fsm) == NULL);
+    must(invariants_check(fsm) == nullptr);
     return fsm;
 }
 
@@ -81,7 +81,7 @@ static void try_entry(const uint8_t *data, size_t size)
         must(again.len <= size - 1); /* the shortest form */
         struct fsm *fsm = born(results);
         fsm_apply(fsm, 2, &entry, on_result, results);
-        must(invariants_check(fsm) == NULL);
+        must(invariants_check(fsm) == nullptr);
         fsm_destroy(fsm);
     }
     buf_deinit(&bytes);

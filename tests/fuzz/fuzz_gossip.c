@@ -64,7 +64,7 @@ static struct seal *seal_of(uint64_t self_id)
     static const struct cluster_identity identity = {.id = {1}, .generation = 1};
     static const struct seal_key key = {{7}};
     struct seal *seal = seal_create(&identity, self_id, 1);
-    CHECK(seal != NULL);
+    CHECK(seal != nullptr);
     seal_set_keys(seal, &key, 1);
     return seal;
 }

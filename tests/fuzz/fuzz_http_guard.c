@@ -17,8 +17,8 @@ static bool begins_with(struct slice host, const char *name)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    const uint8_t *newline = len == 0 ? NULL : memchr(data, '\n', len);
-    if (newline == NULL) {
+    const uint8_t *newline = len == 0 ? nullptr : memchr(data, '\n', len);
+    if (newline == nullptr) {
         return 0;
     }
     struct slice host = slice_from(data, (size_t)(newline - data));

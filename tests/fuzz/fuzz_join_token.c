@@ -13,7 +13,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         buf_init(&again, JOIN_TOKEN_TEXT_LEN_MAX);
         join_token_write(&token, &again);
         CHECK(!buf_overflown(&again) && again.len <= len);
-        CHECK(memmem(data, len, again.base, again.len) != NULL);
+        CHECK(memmem(data, len, again.base, again.len) != nullptr);
         buf_deinit(&again);
     }
     return 0;

@@ -18,8 +18,8 @@ static struct slice split(struct slice *rest, uint8_t separator)
 {
     const uint8_t *end = memchr(rest->base, separator, rest->len);
     struct slice part =
-        slice_from(rest->base, end != NULL ? (size_t)(end - rest->base) : rest->len);
-    size_t used = part.len + (end != NULL ? 1 : 0);
+        slice_from(rest->base, end != nullptr ? (size_t)(end - rest->base) : rest->len);
+    size_t used = part.len + (end != nullptr ? 1 : 0);
     *rest = slice_from(rest->base + used, rest->len - used);
     return part;
 }
@@ -45,9 +45,9 @@ static void check_reply(const struct proto_reply *reply)
     struct buf text;
     buf_init(&text, SIZE_MAX / 2);
     json_reply_write(reply, &text);
-    json_t *json = json_loadb((const char *)text.base, text.len, JSON_ALLOW_NUL, NULL);
+    json_t *json = json_loadb((const char *)text.base, text.len, JSON_ALLOW_NUL, nullptr);
     CHECK(json_is_object(json));
-    CHECK((json_object_get(json, "error") == NULL) == (json_reply_status(reply) == 200));
+    CHECK((json_object_get(json, "error") == nullptr) == (json_reply_status(reply) == 200));
     json_decref(json);
     buf_deinit(&text);
 }
@@ -74,14 +74,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (reply.status == STATUS_OK) {
         reply.status =
             proto_decode_request(decoder, buf_slice(&message), 0, &request, &reply.violation);
-        CHECK(request.method == method && request.token.base == NULL);
+        CHECK(request.method == method && request.token.base == nullptr);
         CHECK(request.deadline_ns == 0 && request.op.channel.id == 0);
     }
     if (reply.status == STATUS_OK) {
         reply.status = request_validate(&request, &reply.violation);
     }
     CHECK(reply.status == STATUS_OK ||
-          (reply.status == STATUS_INVALID && reply.violation.field != NULL));
+          (reply.status == STATUS_INVALID && reply.violation.field != nullptr));
     check_reply(&reply);
     const struct slice name = slice_text("a");
     const struct lease_view lease = {

@@ -26,7 +26,7 @@ static void answer(struct resp_session *session)
 {
     const struct proto_request *request = &session->task.request;
     struct violation violation;
-    CHECK(authorize(CALLER_REDIS, request) == NULL);
+    CHECK(authorize(CALLER_REDIS, request) == nullptr);
     CHECK(request_validate(request, &violation) == STATUS_OK);
     struct keyed_outcome outcome = {.outcome.kind = OUTCOME_KIND_GRANTED};
     struct lease_view lease = {0};
@@ -63,7 +63,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     static const char *const commands[] = {"EVAL text 0\n", "EVAL text 1 odd\n",
                                            "EVAL text 1 even\n"};
     struct resp_shared *shared = calloc(1, sizeof *shared);
-    CHECK(shared != NULL);
+    CHECK(shared != nullptr);
     shared->runs_lua = true;
     shared->table.peek = on_peek;
     shared->table.unix_ms = unix_ms;

@@ -61,7 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     /* Exactly as long as the input, so that a sanitizer sees a read behind it. */
     uint8_t *bytes = malloc(len > 0 ? len : 1);
-    CHECK(bytes != NULL);
+    CHECK(bytes != nullptr);
     if (len > 0) {
         memcpy(bytes, data, len);
     }

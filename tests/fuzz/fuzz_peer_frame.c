@@ -159,7 +159,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     /* Exactly as long as the payload, so that a sanitizer sees a read behind it. */
     uint8_t *bytes = malloc(len > 1 ? len - 1 : 1);
-    CHECK(bytes != NULL);
+    CHECK(bytes != nullptr);
     memcpy(bytes, data + 1, len - 1);
     struct slice payload = slice_from(bytes, len - 1);
     struct buf again;

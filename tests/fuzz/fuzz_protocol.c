@@ -17,7 +17,7 @@ static void try_request(struct proto_decoder *decoder, struct slice bytes)
     enum status st = proto_decode_request(decoder, bytes, NOW_NS, &request, &violation);
     if (st != STATUS_OK) {
         CHECK(st == STATUS_MALFORMED || st == STATUS_INVALID || st == STATUS_INCOMPATIBLE);
-        CHECK(st == STATUS_MALFORMED || (violation.field != NULL && violation.rule != NULL));
+        CHECK(st == STATUS_MALFORMED || (violation.field != nullptr && violation.rule != nullptr));
         return;
     }
     struct buf once;
@@ -82,7 +82,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     /* Exactly as long as the input, so that a sanitizer sees a read behind it. */
     uint8_t *copy = malloc(len > 0 ? len : 1);
-    CHECK(copy != NULL);
+    CHECK(copy != nullptr);
     if (len > 0) {
         memcpy(copy, data, len);
     }

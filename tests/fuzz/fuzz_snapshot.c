@@ -33,20 +33,20 @@ static void seal(uint32_t format, struct slice body, struct buf *out)
 
 static struct fsm *load(const struct buf *bytes)
 {
-    struct fsm *fsm = NULL;
+    struct fsm *fsm = nullptr;
     uint32_t version = 0;
-    const char *why = NULL;
+    const char *why = nullptr;
     static const struct hash_key hash_key = {{0}};
     enum status st = snapshot_decode(buf_slice(bytes), &hash_key, &fsm, &version, &why);
-    return st == STATUS_OK ? fsm : NULL;
+    return st == STATUS_OK ? fsm : nullptr;
 }
 
 static void live_on(struct fsm *fsm)
 {
     for (unsigned i = 0; i < 100 && fsm_index(fsm) < UINT64_MAX; i++) {
         struct entry entry = {.stamp_ms = CLOCK_MS_MAX};
-        fsm_apply(fsm, fsm_index(fsm) + 1, &entry, NULL, NULL);
-        must(invariants_check(fsm) == NULL);
+        fsm_apply(fsm, fsm_index(fsm) + 1, &entry, nullptr, nullptr);
+        must(invariants_check(fsm) == nullptr);
     }
 }
 
@@ -58,11 +58,11 @@ static void try_format(uint32_t format, struct slice body)
     buf_init(&again, 64 * MIB);
     seal(format, body, &bytes);
     struct fsm *fsm = load(&bytes);
-    if (fsm != NULL) {
-        must(invariants_check(fsm) == NULL);
+    if (fsm != nullptr) {
+        must(invariants_check(fsm) == nullptr);
         snapshot_encode(fsm, &again);
         struct fsm *copy = load(&again);
-        must(copy != NULL && fsm_digest(copy) == fsm_digest(fsm));
+        must(copy != nullptr && fsm_digest(copy) == fsm_digest(fsm));
         live_on(fsm);
         live_on(copy);
         must(fsm_digest(copy) == fsm_digest(fsm));

@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 static struct tls *listener(void)
 {
     static struct tls *tls;
-    if (tls == NULL) {
+    if (tls == nullptr) {
         struct papers authority = people_found(people_cluster);
         struct papers node = people_admit(&authority, people_cluster, 5, people_now_s());
         struct tls_options options = {
@@ -21,7 +21,7 @@ static struct tls *listener(void)
         memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
         struct certificate_why why;
         tls = tls_create(&options, &why);
-        CHECK(tls != NULL);
+        CHECK(tls != nullptr);
         people_free(&node);
         people_free(&authority);
     }

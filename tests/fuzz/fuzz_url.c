@@ -13,8 +13,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     char *text = strndup(len > 0 ? (const char *)data : "", len);
     struct url url;
-    CHECK(text != NULL);
-    if (url_parse(text, &url) == NULL) {
+    CHECK(text != nullptr);
+    if (url_parse(text, &url) == nullptr) {
         CHECK(url_is_meant(text) && !token_is_within(text) && url.token_file[0] != '\0');
         CHECK((url.node_count > 0) != (url.socket[0] == '/') && url.node_count <= URL_NODES_MAX);
     }

@@ -11,13 +11,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 static int replay(const char *path)
 {
     FILE *file = fopen(path, "rb");
-    if (file == NULL) {
+    if (file == nullptr) {
         perror(path);
         return 1;
     }
     uint8_t *data = malloc(INPUT_LEN_MAX);
-    size_t len = data != NULL ? fread(data, 1, INPUT_LEN_MAX, file) : 0;
-    int failed = data == NULL || ferror(file);
+    size_t len = data != nullptr ? fread(data, 1, INPUT_LEN_MAX, file) : 0;
+    int failed = data == nullptr || ferror(file);
     (void)fclose(file);
     if (!failed) {
         (void)LLVMFuzzerTestOneInput(data, len);

@@ -25,11 +25,11 @@ static size_t line_count(struct slice text);
 struct golden *golden_open(const char *file)
 {
     struct golden *golden = calloc(1, sizeof *golden);
-    CHECK(golden != NULL);
+    CHECK(golden != nullptr);
     buf_init(&golden->text, FILE_LEN_MAX);
     int len = snprintf(golden->path, sizeof golden->path, "%s/%s", TENURE_GOLDEN_DIR, file);
     CHECK(len > 0 && (size_t)len < sizeof golden->path);
-    golden->write = getenv("TENURE_GOLDEN_WRITE") != NULL;
+    golden->write = getenv("TENURE_GOLDEN_WRITE") != nullptr;
     if (!golden->write) {
         read_file(golden);
     }
@@ -65,9 +65,9 @@ bool golden_close(struct golden *golden)
     bool fine = true;
     if (golden->write) {
         FILE *file = fopen(golden->path, "w");
-        fine = file != NULL &&
+        fine = file != nullptr &&
                fwrite(golden->text.base, 1, golden->text.len, file) == golden->text.len;
-        fine = file != NULL && fclose(file) == 0 && fine;
+        fine = file != nullptr && fclose(file) == 0 && fine;
     } else if (line_count(buf_slice(&golden->text)) != golden->asked) {
         fprintf(stderr, "%s: has lines that no test asks for\n", golden->path);
         fine = false;
@@ -80,7 +80,7 @@ bool golden_close(struct golden *golden)
 static void read_file(struct golden *golden)
 {
     FILE *file = fopen(golden->path, "r");
-    if (file == NULL) {
+    if (file == nullptr) {
         fprintf(stderr, "%s: cannot be read\n", golden->path);
         return;
     }
@@ -99,15 +99,15 @@ static struct slice line_of(const struct golden *golden, const char *name)
     size_t name_len = strlen(name);
     while (rest.len > 0) {
         const uint8_t *end = memchr(rest.base, '\n', rest.len);
-        size_t len = end == NULL ? rest.len : (size_t)(end - rest.base);
+        size_t len = end == nullptr ? rest.len : (size_t)(end - rest.base);
         if (len > name_len + 2 && memcmp(rest.base, name, name_len) == 0 &&
             memcmp(rest.base + name_len, ": ", 2) == 0) {
             return slice_from(rest.base + name_len + 2, len - name_len - 2);
         }
-        size_t skip = end == NULL ? len : len + 1;
+        size_t skip = end == nullptr ? len : len + 1;
         rest = slice_from(rest.base + skip, rest.len - skip);
     }
-    return slice_from(NULL, 0);
+    return slice_from(nullptr, 0);
 }
 
 static void append_hex(struct buf *out, struct slice bytes)

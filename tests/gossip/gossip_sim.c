@@ -46,7 +46,7 @@ static void tally_add(struct tally *tally, uint64_t value)
     if (tally->count == tally->cap) {
         tally->cap = tally->cap == 0 ? 1024 : 2 * tally->cap;
         tally->values = realloc(tally->values, tally->cap * sizeof *tally->values);
-        CHECK(tally->values != NULL);
+        CHECK(tally->values != nullptr);
     }
     tally->values[tally->count++] = (uint32_t)value;
 }
@@ -107,7 +107,7 @@ static bool play_restart(struct world *world, struct tally *tally, struct tally 
         uint64_t stop;
         uint64_t start;
     } *turns = calloc(world->count, sizeof *turns);
-    CHECK(turns != NULL);
+    CHECK(turns != nullptr);
     for (uint32_t i = 0; i < world->count; i++) {
         turns[i].start = rng_below(&world->rng, RESTART_TURNS);
         turns[i].stop = rng_below(&world->rng, turns[i].start + 1);
@@ -134,9 +134,10 @@ static uint32_t mourners(const struct world *world, uint32_t dead)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < world->count; i++) {
-        count += world->members[i].swim != NULL && world_view(world, i, dead) == MEMBER_STATE_DEAD
-                     ? 1
-                     : 0;
+        count +=
+            world->members[i].swim != nullptr && world_view(world, i, dead) == MEMBER_STATE_DEAD
+                ? 1
+                : 0;
     }
     return count;
 }
@@ -147,7 +148,7 @@ static void watch_death(struct world *world, uint32_t dead, struct tally *found,
 {
     uint32_t living = 0;
     for (uint32_t i = 0; i < world->count; i++) {
-        living += world->members[i].swim != NULL ? 1 : 0;
+        living += world->members[i].swim != nullptr ? 1 : 0;
     }
     uint32_t before = 0;
     while (before < living) {
@@ -168,7 +169,7 @@ static bool play_deaths(struct world *world, struct tally *found, struct tally *
     settle(world);
     for (uint32_t i = 0; i < DEATHS; i++) {
         uint32_t dead = (uint32_t)rng_below(&world->rng, world->count);
-        if (world->members[dead].swim == NULL) {
+        if (world->members[dead].swim == nullptr) {
             continue;
         }
         world_run(world, rng_below(&world->rng, 1000 * NS_PER_MS));
@@ -240,7 +241,7 @@ static bool play_sick(struct world *world, struct tally *tally, struct tally *un
     }
     tally_add(tally, ns_to_ms_floor(wrong_ns));
     bool grown = world->queue_max > 2 * world->count;
-    world->cut = NULL;
+    world->cut = nullptr;
     world_run(world, SEEN_NS_MAX);
     bool healed = agree(world, false);
     if (wrong_ns > SEEN_NS_MAX || grown || !healed) {
@@ -262,7 +263,7 @@ static bool play_outage(struct world *world, struct tally *tally, struct tally *
     }
     for (uint32_t i = 0; i < world->count; i++) {
         uint32_t next = (uint32_t)rng_below(&world->rng, world->count);
-        while (world->members[next].swim != NULL) {
+        while (world->members[next].swim != nullptr) {
             next = (next + 1) % world->count;
         }
         world_start(world, next);
@@ -307,20 +308,20 @@ static const struct play *find_play(const char *name)
             return &plays[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 int main(int argc, char **argv)
 {
-    const struct play *play = argc < 3 ? NULL : find_play(argv[1]);
-    if (play == NULL) {
+    const struct play *play = argc < 3 ? nullptr : find_play(argv[1]);
+    if (play == nullptr) {
         (void)fprintf(stderr, "usage: gossip_sim CASE SEEDS [FIRST [MEMBERS [links]]]\n");
         return 2;
     }
-    uint64_t first = argc > 3 ? strtoull(argv[3], NULL, 10) : 1;
-    uint64_t seeds = strtoull(argv[2], NULL, 10);
+    uint64_t first = argc > 3 ? strtoull(argv[3], nullptr, 10) : 1;
+    uint64_t seeds = strtoull(argv[2], nullptr, 10);
     uint32_t usual = seeds < 10 ? play->members_few : play->members;
-    uint32_t count = argc > 4 ? (uint32_t)strtoul(argv[4], NULL, 10) : usual;
+    uint32_t count = argc > 4 ? (uint32_t)strtoul(argv[4], nullptr, 10) : usual;
     struct tally one = {0};
     struct tally two = {0};
     uint64_t bad = 0;

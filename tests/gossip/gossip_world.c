@@ -51,7 +51,7 @@ void world_init(struct world *world, uint32_t count, uint64_t seed)
     heap_init(&world->timers, timer_before);
     heap_init(&world->events, event_before);
     world->members = calloc(count, sizeof *world->members);
-    CHECK(world->members != NULL);
+    CHECK(world->members != nullptr);
     for (uint32_t i = 0; i < count; i++) {
         heap_node_init(&world->members[i].timer);
     }
@@ -63,7 +63,7 @@ void world_deinit(struct world *world)
         swim_destroy(world->members[i].swim);
     }
     struct heap_node *node;
-    while ((node = heap_min(&world->events)) != NULL) {
+    while ((node = heap_min(&world->events)) != nullptr) {
         heap_remove(&world->events, node);
         free(CONTAINER_OF(node, struct event, node));
     }
@@ -81,7 +81,7 @@ uint64_t world_id(uint32_t idx)
 void world_start(struct world *world, uint32_t idx)
 {
     struct world_member *member = &world->members[idx];
-    CHECK(member->swim == NULL);
+    CHECK(member->swim == nullptr);
     member->starts++;
     struct swim_config config = {
         .self_id = world_id(idx),
@@ -100,7 +100,7 @@ void world_start(struct world *world, uint32_t idx)
         if (!world->no_peers) {
             swim_know(member->swim, world_id(i), &about, 0, world->now_ns);
         }
-        if (world->links && i != idx && world->members[i].swim != NULL) {
+        if (world->links && i != idx && world->members[i].swim != nullptr) {
             uint64_t delay_ns = rng_below(&world->rng, 1000 * NS_PER_MS);
             post_link(world, i, idx, SWIM_LINK_UP, delay_ns);
             post_link(world, idx, i, SWIM_LINK_UP, delay_ns);
@@ -113,11 +113,11 @@ void world_stop(struct world *world, uint32_t idx)
 {
     struct world_member *member = &world->members[idx];
     swim_destroy(member->swim);
-    member->swim = NULL;
+    member->swim = nullptr;
     member->down_ns = world->now_ns;
     heap_remove(&world->timers, &member->timer);
     for (uint32_t i = 0; i < world->count && world->links; i++) {
-        if (world->members[i].swim != NULL) {
+        if (world->members[i].swim != nullptr) {
             post_link(world, idx, i, SWIM_LINK_DOWN, rng_below(&world->rng, LINK_SILENT_NS));
         }
     }
@@ -130,11 +130,11 @@ void world_run(struct world *world, uint64_t duration_ns)
         struct heap_node *event_node = heap_min(&world->events);
         struct heap_node *timer_node = heap_min(&world->timers);
         struct event *event =
-            event_node == NULL ? NULL : CONTAINER_OF(event_node, struct event, node);
+            event_node == nullptr ? nullptr : CONTAINER_OF(event_node, struct event, node);
         struct world_member *member =
-            timer_node == NULL ? NULL : CONTAINER_OF(timer_node, struct world_member, timer);
-        uint64_t event_ns = event == NULL ? UINT64_MAX : event->at_ns;
-        uint64_t timer_ns = member == NULL ? UINT64_MAX : member->timer_ns;
+            timer_node == nullptr ? nullptr : CONTAINER_OF(timer_node, struct world_member, timer);
+        uint64_t event_ns = event == nullptr ? UINT64_MAX : event->at_ns;
+        uint64_t timer_ns = member == nullptr ? UINT64_MAX : member->timer_ns;
         if (min_u64(event_ns, timer_ns) > end_ns) {
             world->now_ns = end_ns;
             return;
@@ -155,14 +155,14 @@ void world_run(struct world *world, uint64_t duration_ns)
 enum member_state world_view(const struct world *world, uint32_t from, uint32_t of)
 {
     const struct swim_member *member = swim_find(world->members[from].swim, world_id(of));
-    return member == NULL ? MEMBER_STATE_DEAD : member->state;
+    return member == nullptr ? MEMBER_STATE_DEAD : member->state;
 }
 
 bool world_all_alive(const struct world *world)
 {
     for (uint32_t i = 0; i < world->count; i++) {
         for (uint32_t k = 0; k < world->count; k++) {
-            if (world->members[i].swim != NULL && world->members[k].swim != NULL &&
+            if (world->members[i].swim != nullptr && world->members[k].swim != nullptr &&
                 world_view(world, i, k) != MEMBER_STATE_ALIVE) {
                 return false;
             }
@@ -194,7 +194,7 @@ static uint32_t idx_of(uint64_t id)
 static void post(struct world *world, struct event like, struct slice bytes, uint64_t delay_ns)
 {
     struct event *event = malloc(sizeof *event + bytes.len);
-    CHECK(event != NULL);
+    CHECK(event != nullptr);
     *event = like;
     event->at_ns = world->now_ns + delay_ns;
     event->order = ++world->event_last;
@@ -221,7 +221,7 @@ static void post_link(struct world *world, uint32_t from, uint32_t to, enum swim
                       uint64_t delay_ns)
 {
     post(world, (struct event){.kind = EVENT_KIND_LINK, .from = from, .to = to, .link = link},
-         slice_from(NULL, 0), delay_ns);
+         slice_from(nullptr, 0), delay_ns);
 }
 
 static void deliver(struct world *world, struct event *event)
@@ -231,8 +231,8 @@ static void deliver(struct world *world, struct event *event)
     uint64_t from_id = world_id(event->from);
     struct slice bytes = slice_from(event->bytes, event->len);
     bool wanted =
-        event->kind != EVENT_KIND_LINK || (event->link == SWIM_LINK_UP) == (sender != NULL);
-    if (swim == NULL || !wanted) {
+        event->kind != EVENT_KIND_LINK || (event->link == SWIM_LINK_UP) == (sender != nullptr);
+    if (swim == nullptr || !wanted) {
         return;
     }
     switch (event->kind) {
@@ -242,7 +242,7 @@ static void deliver(struct world *world, struct event *event)
     case EVENT_KIND_TABLE:
     case EVENT_KIND_TABLE_REPLY:
         swim_read_table(swim, from_id, bytes, world->now_ns);
-        if (event->kind == EVENT_KIND_TABLE && sender != NULL) {
+        if (event->kind == EVENT_KIND_TABLE && sender != nullptr) {
             post_table(world, EVENT_KIND_TABLE_REPLY, event->to, event->from);
         }
         break;
@@ -266,11 +266,11 @@ static void carry_out(struct world *world, uint32_t idx)
         } else if (effect.kind == SWIM_EFFECT_KIND_CHANGED) {
             note_change(world, idx, effect.member);
             if (world->links && effect.member->link == SWIM_LINK_NONE &&
-                world->members[to].swim != NULL) {
+                world->members[to].swim != nullptr) {
                 swim_link(member->swim, effect.member->id, SWIM_LINK_UP);
             }
-        } else if (world->members[to].swim != NULL &&
-                   (world->cut == NULL || !world->cut(world, idx, to))) {
+        } else if (world->members[to].swim != nullptr &&
+                   (world->cut == nullptr || !world->cut(world, idx, to))) {
             post_table(world, EVENT_KIND_TABLE, idx, to);
         }
     }
@@ -289,7 +289,7 @@ static void send(struct world *world, uint32_t from, const struct swim_effect *e
     bool lost = rng_chance(&world->rng, world->loss_per_mille) ||
                 rng_chance(&world->rng, world->members[from].loss_per_mille) ||
                 rng_chance(&world->rng, world->members[to].loss_per_mille);
-    if (!lost && (world->cut == NULL || !world->cut(world, from, to))) {
+    if (!lost && (world->cut == nullptr || !world->cut(world, from, to))) {
         post(world, (struct event){.kind = EVENT_KIND_PACKET, .from = from, .to = to},
              effect->bytes, 100000 + rng_below(&world->rng, PACKET_NS_MAX));
     }
@@ -305,7 +305,7 @@ static void note_change(struct world *world, uint32_t by, const struct swim_memb
 {
     uint32_t of = idx_of(member->id);
     if (is_healthy(&world->members[by]) && is_healthy(&world->members[of]) &&
-        member->state == MEMBER_STATE_DEAD && world->members[of].swim != NULL) {
+        member->state == MEMBER_STATE_DEAD && world->members[of].swim != nullptr) {
         world->deaths_false++;
     }
 }

@@ -76,7 +76,7 @@ static enum tenure_error claim(struct hold *hold, struct tenure_reply **out_repl
         if (is_refused) {
             tenure_reply_free(*out_reply);
         }
-        (void)poll(NULL, 0, PAUSE_MS);
+        (void)poll(nullptr, 0, PAUSE_MS);
     }
 }
 
@@ -99,13 +99,13 @@ static enum tenure_error acquire(struct hold *hold, struct tenure_reply **out_re
 static void *wait_for_hold(void *ctx)
 {
     struct hold *hold = ctx;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     enum tenure_error error = strcmp(hold->kind, "lock") == 0 ? claim(hold, &reply, &failure)
                                                               : acquire(hold, &reply, &failure);
     if (error != TENURE_ERROR_NONE) {
         (void)printf("failed %s %s: %s\n", hold->id, tenure_error_name(error), failure.message);
-        return NULL;
+        return nullptr;
     }
     if (reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED) {
         hold->is_in = true;
@@ -114,7 +114,7 @@ static void *wait_for_hold(void *ctx)
         (void)printf("failed %s %s\n", hold->id, tenure_outcome_name(reply->outcomes[0].kind));
     }
     tenure_reply_free(reply);
-    return NULL;
+    return nullptr;
 }
 
 static void *release_hold(void *ctx)
@@ -122,27 +122,27 @@ static void *release_hold(void *ctx)
     struct hold *hold = ctx;
     const struct tenure_call call = {
         .deadline_ms = hold->release_deadline_ms, .items = &hold->item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    if (tenure_keeper_release(hold->keeper, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+    struct tenure_reply *reply = nullptr;
+    if (tenure_keeper_release(hold->keeper, &call, &reply, nullptr) == TENURE_ERROR_NONE) {
         tenure_reply_free(reply);
     }
     (void)printf("out %s\n", hold->id);
-    return NULL;
+    return nullptr;
 }
 
 static void start_thread(void *(*run)(void *ctx), struct hold *hold)
 {
     pthread_t thread;
-    require(pthread_create(&thread, NULL, run, hold) == 0 && pthread_detach(thread) == 0);
+    require(pthread_create(&thread, nullptr, run, hold) == 0 && pthread_detach(thread) == 0);
 }
 
 static void *take_in_vain(void *ctx)
 {
     struct hold *hold = ctx;
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &hold->item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    require(tenure_keeper_take(hold->keeper, &call, &reply, NULL) != TENURE_ERROR_NONE);
-    return NULL;
+    struct tenure_reply *reply = nullptr;
+    require(tenure_keeper_take(hold->keeper, &call, &reply, nullptr) != TENURE_ERROR_NONE);
+    return nullptr;
 }
 
 static void start_hold(struct driver *driver, const char *order)
@@ -151,9 +151,9 @@ static void start_hold(struct driver *driver, const char *order)
     struct hold *hold = &driver->holds[driver->count];
     int len = 0;
     require(sscanf(order, "hold %63s %15s %63s%n", hold->id, hold->kind, hold->key, &len) == 3);
-    char *rest = NULL;
+    char *rest = nullptr;
     hold->limit = strtoull(order + len, &rest, 10);
-    hold->wait_ms = strtoull(rest, NULL, 10);
+    hold->wait_ms = strtoull(rest, nullptr, 10);
     hold->keeper = driver->keeper;
     bool has_permits = strcmp(hold->kind, "semaphore") == 0 || strcmp(hold->kind, "quota") == 0;
     hold->item.key = has_permits ? hold->id : hold->key;
@@ -165,7 +165,7 @@ static void start_hold(struct driver *driver, const char *order)
 static struct hold *hold_of(struct driver *driver, const char *order)
 {
     const char *space = strchr(order, ' ');
-    for (unsigned i = 0; space != NULL && i < driver->count; i++) {
+    for (unsigned i = 0; space != nullptr && i < driver->count; i++) {
         if (strcmp(driver->holds[i].id, space + 1) == 0) {
             return &driver->holds[i];
         }
@@ -186,7 +186,7 @@ static void check_holds(struct driver *driver)
     size_t len = 0;
     for (unsigned i = 0; i < driver->count; i++) {
         const struct hold *hold = &driver->holds[i];
-        if (hold->is_in && tenure_keeper_holds(driver->keeper, NULL, hold->item.key)) {
+        if (hold->is_in && tenure_keeper_holds(driver->keeper, nullptr, hold->item.key)) {
             len += (size_t)snprintf(line + len, sizeof line - len, " %s", hold->id);
         }
     }
@@ -195,16 +195,16 @@ static void check_holds(struct driver *driver)
 
 static struct tenure_client *create_client(const char *const *arguments)
 {
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
 #ifdef EMBEDDED
     struct tenure_node *node =
-        tenure_node_start(&(struct tenure_node_options){.arguments = arguments}, NULL);
-    require(node != NULL);
-    client = tenure_node_client(node, NULL, NULL);
+        tenure_node_start(&(struct tenure_node_options){.arguments = arguments}, nullptr);
+    require(node != nullptr);
+    client = tenure_node_client(node, nullptr, nullptr);
 #else
-    (void)tenure_client_create(&(struct tenure_options){.socket = arguments[0]}, &client, NULL);
+    (void)tenure_client_create(&(struct tenure_options){.socket = arguments[0]}, &client, nullptr);
 #endif
-    require(client != NULL);
+    require(client != nullptr);
     return client;
 }
 
@@ -214,10 +214,10 @@ int main(int argc, char **argv)
     struct driver driver = {0};
     struct tenure_client *client = create_client((const char *const *)argv + 1);
     const struct tenure_keeper_options listener = {.on_event = on_event, .ctx = &driver};
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
-    require(tenure_keeper_create(client, &listener, &driver.keeper, NULL) == TENURE_ERROR_NONE);
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
+    require(tenure_keeper_create(client, &listener, &driver.keeper, nullptr) == TENURE_ERROR_NONE);
     char order[256];
-    while (fgets(order, sizeof order, stdin) != NULL) {
+    while (fgets(order, sizeof order, stdin) != nullptr) {
         order[strcspn(order, "\n")] = '\0';
         if (strncmp(order, "hold ", strlen("hold ")) == 0) {
             start_hold(&driver, order);

@@ -21,7 +21,7 @@ static inline int mutant(int number)
     static int chosen = -1;
     if (chosen < 0) {
         const char *text = getenv("TENURE_MUTANT");
-        chosen = text == NULL ? 0 : (int)strtol(text, NULL, 10);
+        chosen = text == nullptr ? 0 : (int)strtol(text, NULL, 10);
     }
     return chosen == number;
 }

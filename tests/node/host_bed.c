@@ -41,7 +41,7 @@ static void on_log(void *ctx, enum tenure_log_level level, const char *line)
 {
     struct host_node *host = ctx;
     const char *address = strstr(line, " address=");
-    if (level == TENURE_LOG_LEVEL_INFO && strstr(line, "event=started") != NULL) {
+    if (level == TENURE_LOG_LEVEL_INFO && strstr(line, "event=started") != nullptr) {
         (void)snprintf(host->address, sizeof host->address, "%s", address + strlen(" address="));
     }
 }
@@ -60,15 +60,15 @@ struct host_node *host_start(const char *folder, const char *name, const char *j
 {
     struct host_node *host = calloc(1, sizeof *host);
     assert_non_null(host);
-    (void)pthread_mutex_init(&host->mutex, NULL);
-    (void)pthread_cond_init(&host->heard, NULL);
+    (void)pthread_mutex_init(&host->mutex, nullptr);
+    (void)pthread_cond_init(&host->heard, nullptr);
     (void)snprintf(host->data, sizeof host->data, "%s/%s", folder, name);
     (void)snprintf(host->socket, sizeof host->socket, "%s/%s.sock", folder, name);
     const char *arguments[] = {
         "--data",    host->data, "--socket",           host->socket, "--listen", "127.0.0.1:0",
-        "--reserve", "1MiB",     "--insecure-network", "--name",     name,       NULL,
-        NULL,        NULL};
-    if (join != NULL) {
+        "--reserve", "1MiB",     "--insecure-network", "--name",     name,       nullptr,
+        nullptr,        nullptr};
+    if (join != nullptr) {
         arguments[11] = "--join";
         arguments[12] = join;
     }
@@ -76,10 +76,10 @@ struct host_node *host_start(const char *folder, const char *name, const char *j
         .arguments = arguments, .ctx = host, .on_log = on_log, .on_end = on_end};
     struct tenure_failure failure;
     host->node = tenure_node_start(&options, &failure);
-    if (host->node == NULL) {
+    if (host->node == nullptr) {
         fail_msg("%s", failure.message);
     }
-    host->client = tenure_node_client(host->node, NULL, NULL);
+    host->client = tenure_node_client(host->node, nullptr, nullptr);
     assert_non_null(host->client);
     return host;
 }
@@ -87,7 +87,7 @@ struct host_node *host_start(const char *folder, const char *name, const char *j
 void host_found(const struct host_node *host)
 {
     const struct tenure_cluster_call found = {.voters = 1, .deadline_ms = HOST_WAIT_MS};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (tenure_cluster_init(host->client, &found, &reply, &failure) != TENURE_ERROR_NONE) {
         fail_msg("%s", failure.message);
@@ -125,8 +125,8 @@ void host_break_files_below(const char *path)
 {
     int broken = open("/dev/null", O_RDONLY | O_CLOEXEC);
     DIR *files = opendir("/proc/self/fd");
-    assert_true(broken >= 0 && files != NULL);
-    for (const struct dirent *file = readdir(files); file != NULL; file = readdir(files)) {
+    assert_true(broken >= 0 && files != nullptr);
+    for (const struct dirent *file = readdir(files); file != nullptr; file = readdir(files)) {
         char link[32];
         char target[256] = "";
         (void)snprintf(link, sizeof link, "/proc/self/fd/%.10s", file->d_name);
@@ -134,8 +134,8 @@ void host_break_files_below(const char *path)
         struct stat opened;
         bool is_for_writing = lstat(link, &opened) == 0 && (opened.st_mode & S_IWUSR) != 0;
         if (is_for_writing && readlink(link, target, sizeof target - 1) > 0 &&
-            strncmp(target, path, strlen(path)) == 0 && strstr(target, "/open-1") != NULL) {
-            assert_true(dup2(broken, (int)strtol(file->d_name, NULL, 10)) >= 0);
+            strncmp(target, path, strlen(path)) == 0 && strstr(target, "/open-1") != nullptr) {
+            assert_true(dup2(broken, (int)strtol(file->d_name, nullptr, 10)) >= 0);
         }
     }
     (void)closedir(files);
@@ -148,9 +148,9 @@ static void *ask_until_it_is_gone(void *ctx)
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {
         .deadline_ms = 500, .stale = true, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     enum tenure_error error = TENURE_ERROR_NONE;
-    while ((error = tenure_owner(host->client, &call, &reply, NULL)) == TENURE_ERROR_NONE) {
+    while ((error = tenure_owner(host->client, &call, &reply, nullptr)) == TENURE_ERROR_NONE) {
         tenure_reply_free(reply);
     }
     return (void *)(uintptr_t)error;
@@ -159,14 +159,14 @@ static void *ask_until_it_is_gone(void *ctx)
 void host_ask(struct host_node *host, pthread_t out_askers[HOST_ASKERS])
 {
     for (unsigned i = 0; i < HOST_ASKERS; i++) {
-        assert_int_equal(pthread_create(&out_askers[i], NULL, ask_until_it_is_gone, host), 0);
+        assert_int_equal(pthread_create(&out_askers[i], nullptr, ask_until_it_is_gone, host), 0);
     }
 }
 
 void host_join(const pthread_t askers[HOST_ASKERS])
 {
     for (unsigned i = 0; i < HOST_ASKERS; i++) {
-        void *error = NULL;
+        void *error = nullptr;
         assert_int_equal(pthread_join(askers[i], &error), 0);
         assert_int_equal((uintptr_t)error, TENURE_ERROR_UNAVAILABLE);
     }
@@ -180,7 +180,7 @@ void host_take(struct tenure_client *client, const char *key, const char *owner)
                                      .deadline_ms = HOST_WAIT_MS,
                                      .items = &item,
                                      .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (tenure_take(client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         fail_msg("%s", failure.message);
@@ -193,12 +193,12 @@ void host_expect_owner(struct tenure_client *client, const char *key, const char
 {
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {.deadline_ms = HOST_WAIT_MS, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (tenure_owner(client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         fail_msg("%s", failure.message);
     }
-    if (owner == NULL) {
+    if (owner == nullptr) {
         assert_null(reply->leases[0].key);
     } else {
         assert_string_equal(reply->leases[0].owner, owner);

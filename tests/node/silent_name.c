@@ -21,8 +21,8 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name, const c
                                                        const struct addrinfo *req,
                                                        struct addrinfo **pai)
 {
-    int (*next)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = NULL;
-    if (name != NULL && strcmp(name, SILENT_NAME) == 0) {
+    int (*next)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = nullptr;
+    if (name != nullptr && strcmp(name, SILENT_NAME) == 0) {
         (void)sem_post(&silent.asked);
         (void)sem_wait(&silent.answered);
         return EAI_NONAME;

@@ -33,7 +33,7 @@ __attribute__((no_sanitize("undefined"))) static void write_to_null(void)
 static void expect_handler(void (*scene)(void))
 {
     host_open(folder);
-    (void)fflush(NULL);
+    (void)fflush(nullptr);
     pid_t child = fork();
     if (child == 0) {
         (void)alarm(HOST_WAIT_MS / 1000);
@@ -62,9 +62,9 @@ static void crash_in_on_log(void)
     char socket[96];
     (void)snprintf(socket, sizeof socket, "%s/a.sock", folder);
     const char *arguments[] = {"--data",   folder,        "--socket", socket,
-                               "--listen", "127.0.0.1:0", NULL};
+                               "--listen", "127.0.0.1:0", nullptr};
     (void)tenure_node_start(&(struct tenure_node_options){.arguments = arguments, .on_log = on_log},
-                            NULL);
+                            nullptr);
 }
 
 UNIT(test_tenure_node_crash__in_on_log)
@@ -81,15 +81,15 @@ static void on_event(void *ctx, const struct tenure_event *event)
 
 static void crash_in_on_event(void)
 {
-    struct host_node *host = host_start(folder, "a", NULL);
+    struct host_node *host = host_start(folder, "a", nullptr);
     host_found(host);
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_keeper_options options = {.on_event = on_event};
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 3000, .items = &item, .item_count = 1};
-    (void)tenure_keeper_create(host->client, &options, &keeper, NULL);
-    (void)tenure_keeper_claim(keeper, &call, &reply, NULL);
+    (void)tenure_keeper_create(host->client, &options, &keeper, nullptr);
+    (void)tenure_keeper_claim(keeper, &call, &reply, nullptr);
     host_take(host->client, "box", "two");
 }
 
@@ -108,8 +108,8 @@ static void on_work(uv_work_t *work)
 static void crash_in_the_pool(void)
 {
     static uv_work_t work;
-    host_found(host_start(folder, "a", NULL));
-    (void)uv_queue_work(uv_default_loop(), &work, on_work, NULL);
+    host_found(host_start(folder, "a", nullptr));
+    (void)uv_queue_work(uv_default_loop(), &work, on_work, nullptr);
 }
 
 UNIT(test_tenure_node_crash__in_the_pool)
@@ -142,15 +142,15 @@ UNIT(test_tenure_node_crash__in_a_nodes_lookup)
 
 static void crash_in_a_clients_lookup(void)
 {
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     char url[160];
     (void)snprintf(url, sizeof url, "%s/token", folder);
     FILE *token = fopen(url, "w");
-    assert_true(token != NULL && fprintf(token, "tenure_%064d", 0) > 0 && fclose(token) == 0);
+    assert_true(token != nullptr && fprintf(token, "tenure_%064d", 0) > 0 && fclose(token) == 0);
     (void)snprintf(url, sizeof url, "tenure://" FAULTY_NAME ":7422?token_file=%s/token", folder);
     const struct tenure_options options = {.socket = url};
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
-    host_expect_owner(client, "box", NULL);
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
+    host_expect_owner(client, "box", nullptr);
 }
 
 UNIT(test_tenure_node_crash__in_a_clients_lookup)

@@ -43,8 +43,8 @@ static void live_on(void)
 static struct tenure_client *connect_to(const char *socket)
 {
     const struct tenure_options options = {.socket = socket};
-    struct tenure_client *client = NULL;
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    struct tenure_client *client = nullptr;
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     host_take(client, "box", "one");
     return client;
 }
@@ -52,8 +52,8 @@ static struct tenure_client *connect_to(const char *socket)
 /* The next node is where the last one was, and the client's connection to that has ended. */
 static void start_again(struct tenure_client *client, const char *address)
 {
-    struct host_node *host = host_start(folder, "a", NULL);
-    if (address != NULL) {
+    struct host_node *host = host_start(folder, "a", nullptr);
+    if (address != nullptr) {
         assert_string_equal(host->address, address);
     }
     assert_true(tenure_node_ready(host->node, HOST_WAIT_MS));
@@ -67,7 +67,7 @@ static void be_a_host(int end)
 {
     char byte;
     (void)alarm(HOST_WAIT_MS / 1000);
-    struct host_node *host = host_start(folder, "a", NULL);
+    struct host_node *host = host_start(folder, "a", nullptr);
     host_found(host);
     (void)!write(end, host->address, sizeof host->address);
     (void)!read(end, &byte, 1);
@@ -86,7 +86,7 @@ UNIT_WITH(test_tenure_node__a_child_keeps_nothing_of_a_host_that_has_died, setup
     char path[96];
     pid_t child = -1;
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, ends), 0);
-    (void)fflush(NULL);
+    (void)fflush(nullptr);
     pid_t host = fork();
     if (host == 0) {
         be_a_host(ends[1]);
@@ -97,7 +97,7 @@ UNIT_WITH(test_tenure_node__a_child_keeps_nothing_of_a_host_that_has_died, setup
     struct tenure_client *client = connect_to(path);
     assert_int_equal(write(ends[0], "x", 1), 1);
     assert_int_equal(read(ends[0], &child, sizeof child), sizeof child);
-    assert_int_equal(waitpid(host, NULL, 0), host);
+    assert_int_equal(waitpid(host, nullptr, 0), host);
     start_again(client, address);
     assert_int_equal(kill(child, SIGKILL), 0);
     (void)close(ends[0]);
@@ -106,7 +106,7 @@ UNIT_WITH(test_tenure_node__a_child_keeps_nothing_of_a_host_that_has_died, setup
 /* Nothing of ours runs in a child that was made past fork(), so it has copies of everything. */
 UNIT_WITH(test_tenure_node__a_child_past_fork_keeps_neither_lock_nor_connections, setup, teardown)
 {
-    struct host_node *host = host_start(folder, "a", NULL);
+    struct host_node *host = host_start(folder, "a", nullptr);
     host_found(host);
     struct tenure_client *client = connect_to(host->socket);
     pid_t child = _Fork();
@@ -114,9 +114,9 @@ UNIT_WITH(test_tenure_node__a_child_past_fork_keeps_neither_lock_nor_connections
         live_on();
     }
     host_stop(host);
-    start_again(client, NULL);
+    start_again(client, nullptr);
     assert_int_equal(kill(child, SIGKILL), 0);
-    assert_int_equal(waitpid(child, NULL, 0), child);
+    assert_int_equal(waitpid(child, nullptr, 0), child);
 }
 
 UNIT_WITH(test_tenure_node__a_program_that_is_executed_inherits_nothing, setup, teardown)
@@ -125,7 +125,7 @@ UNIT_WITH(test_tenure_node__a_program_that_is_executed_inherits_nothing, setup, 
     for (int fd = 0; fd < FILES; fd++) {
         before[fd] = fcntl(fd, F_GETFD) >= 0;
     }
-    struct host_node *host = host_start(folder, "a", NULL);
+    struct host_node *host = host_start(folder, "a", nullptr);
     host_found(host);
     struct tenure_client *client = connect_to(host->socket);
     for (int fd = 0; fd < FILES; fd++) {

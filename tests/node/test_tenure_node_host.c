@@ -28,7 +28,7 @@ static int teardown(void **state)
 UNIT_WITH(test_tenure_node_host__no_file_of_the_node_gets_a_standard_descriptor, setup, teardown)
 {
     assert_int_equal(close(STDIN_FILENO), 0);
-    struct host_node *host = host_start(folder, "a", NULL);
+    struct host_node *host = host_start(folder, "a", nullptr);
     struct stat null;
     struct stat input;
     assert_int_equal(stat("/dev/null", &null), 0);
@@ -44,12 +44,12 @@ UNIT_WITH(test_tenure_node_host__a_relative_socket_does_not_follow_the_host, set
     char data[96];
     (void)snprintf(data, sizeof data, "%s/data", folder);
     const char *arguments[] = {"--data",      data,        "--socket", "api.sock", "--listen",
-                               "127.0.0.1:0", "--reserve", "1MiB",     NULL};
+                               "127.0.0.1:0", "--reserve", "1MiB",     nullptr};
     struct tenure_node *node =
-        tenure_node_start(&(struct tenure_node_options){.arguments = arguments}, NULL);
+        tenure_node_start(&(struct tenure_node_options){.arguments = arguments}, nullptr);
     assert_non_null(node);
     assert_int_equal(chdir("elsewhere"), 0);
-    (void)poll(NULL, 0, 2500); /* a lost socket is made again within two seconds */
+    (void)poll(nullptr, 0, 2500); /* a lost socket is made again within two seconds */
     assert_int_equal(access("api.sock", F_OK), -1);
     assert_int_equal(chdir(folder), 0);
     assert_true(tenure_node_stop(node));

@@ -33,14 +33,14 @@ static atomic_bool is_loop_held;
 
 static void pause_ms(int ms)
 {
-    (void)poll(NULL, 0, ms);
+    (void)poll(nullptr, 0, ms);
 }
 
 /* Replaces the call in which libuv sleeps, to hold the node's thread there. */
 __attribute__((visibility("default"))) int epoll_wait(int fd, struct epoll_event *events,
                                                       int maxevents, int timeout)
 {
-    return epoll_pwait(fd, events, maxevents, timeout, NULL);
+    return epoll_pwait(fd, events, maxevents, timeout, nullptr);
 }
 
 __attribute__((visibility("default"))) int
@@ -49,7 +49,7 @@ epoll_pwait(int fd, struct epoll_event *events, int maxevents, int timeout, cons
     while (atomic_load(&is_loop_held)) {
         pause_ms(1);
     }
-    int (*next)(int, struct epoll_event *, int, int, const sigset_t *) = NULL;
+    int (*next)(int, struct epoll_event *, int, int, const sigset_t *) = nullptr;
     void *found = dlsym(RTLD_NEXT, "epoll_pwait");
     memcpy(&next, &found, sizeof next);
     return next(fd, events, maxevents, timeout, ss);
@@ -62,7 +62,7 @@ static void on_log(void *ctx, enum tenure_log_level level, const char *line)
     for (unsigned ms = 0; ms < listener->line_ms; ms += 10) {
         pause_ms(10);
     }
-    if (level == TENURE_LOG_LEVEL_ERROR && strstr(line, "event=fail_stop") != NULL) {
+    if (level == TENURE_LOG_LEVEL_ERROR && strstr(line, "event=fail_stop") != nullptr) {
         listener->heard_failure = true;
     }
     listener->ended_count++;
@@ -83,12 +83,12 @@ static void start(unsigned line_ms)
     (void)snprintf(host->socket, sizeof host->socket, "%s/a.sock", folder);
     const char *arguments[] = {"--data",       host->data,    "--socket",  host->socket,
                                "--listen",     "127.0.0.1:0", "--reserve", "1MiB",
-                               "--log-leases", "all",         NULL};
+                               "--log-leases", "all",         nullptr};
     const struct tenure_node_options options = {
         .arguments = arguments, .ctx = &bed, .on_log = on_log, .on_end = on_end};
-    host->node = tenure_node_start(&options, NULL);
+    host->node = tenure_node_start(&options, nullptr);
     assert_non_null(host->node);
-    host->client = tenure_node_client(host->node, NULL, NULL);
+    host->client = tenure_node_client(host->node, nullptr, nullptr);
 }
 
 static bool stop(void)
@@ -164,13 +164,13 @@ static bool on_line(void *ctx, enum log_level level, struct slice line)
 UNIT_WITH(test_tenure_node_log__lines_beyond_the_queue_are_counted, setup, teardown)
 {
     const struct tenure_node_options options = {.ctx = &bed, .on_log = on_log};
-    struct host_log *host_log = NULL;
+    struct host_log *host_log = nullptr;
     bed.line_ms = BLOCKED;
     assert_true(host_log_create(&options, &host_log));
     struct log *log =
         log_create(&(struct log_config){.level = LOG_LEVEL_INFO, .sink = on_line, .ctx = host_log});
     for (unsigned i = 0; i < MIB / 16; i++) {
-        log_write_unlimited(log, "flood", NULL, 0);
+        log_write_unlimited(log, "flood", nullptr, 0);
     }
     struct log_stats stats;
     log_stats(log, &stats);
@@ -235,7 +235,7 @@ UNIT(test_tenure_node_log__a_line_of_any_length_reaches_the_host)
     for (enum log_format format = LOG_FORMAT_TEXT; format <= LOG_FORMAT_JSON; format++) {
         struct line_audit audit = {.format = format};
         const struct tenure_node_options options = {.ctx = &audit, .on_log = on_audited_line};
-        struct host_log *host_log = NULL;
+        struct host_log *host_log = nullptr;
         assert_true(host_log_create(&options, &host_log));
         struct log *log = log_create(&(struct log_config){
             .level = LOG_LEVEL_INFO, .format = format, .sink = on_line, .ctx = host_log});

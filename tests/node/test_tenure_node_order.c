@@ -44,12 +44,12 @@ static void pass_place(void)
 {
     const move_cb *moves = atomic_load(&bed.moves);
     bed.place = (bed.place + 1) % PLACES;
-    if (moves == NULL || (!bed.has_begun && bed.place != bed.first_place)) {
+    if (moves == nullptr || (!bed.has_begun && bed.place != bed.first_place)) {
         return;
     }
     moves[0]();
-    bed.has_begun = moves[1] != NULL;
-    atomic_store(&bed.moves, bed.has_begun ? moves + 1 : NULL);
+    bed.has_begun = moves[1] != nullptr;
+    atomic_store(&bed.moves, bed.has_begun ? moves + 1 : nullptr);
     if (!bed.has_begun) {
         (void)sem_post(&bed.moved);
     }
@@ -66,7 +66,7 @@ struct inproc *__wrap_inproc_create(struct loop *loop, struct api *api)
 {
     struct inproc *direct = __real_inproc_create(loop, api);
     bed.io = inproc_io(direct);
-    loop_add_turn_end(loop, on_turn_end, NULL);
+    loop_add_turn_end(loop, on_turn_end, nullptr);
     return direct;
 }
 
@@ -104,7 +104,7 @@ static void send_call(int conn, enum proto_method method, const char *owner)
     if (method != PROTO_METHOD_HELLO) {
         request.op = (struct op){.kind = proto_method_op(method),
                                  .ns = slice_text(NAMESPACE_DEFAULT),
-                                 .owner = owner != NULL ? slice_text(owner) : (struct slice){0},
+                                 .owner = owner != nullptr ? slice_text(owner) : (struct slice){0},
                                  .ttl_ms = method == PROTO_METHOD_CLAIM ? 600000 : 0,
                                  .keys = &item,
                                  .key_count = 1};
@@ -166,7 +166,7 @@ static int setup(void **state)
     (void)state;
     assert_int_equal(sem_init(&bed.moved, 0, 0), 0);
     host_open(bed.folder);
-    bed.host = host_start(bed.folder, "a", NULL);
+    bed.host = host_start(bed.folder, "a", nullptr);
     host_found(bed.host);
     host_take(bed.host->client, "other", "carol");
     use_up_connections();
@@ -191,12 +191,12 @@ static void release_at_socket_and_read(void)
     bed.late = connect_node();
     send_call(bed.late, PROTO_METHOD_RELEASE, "alice");
     hang_up(bed.late);
-    send_call(bed.next, PROTO_METHOD_OWNER, NULL);
+    send_call(bed.next, PROTO_METHOD_OWNER, nullptr);
 }
 
 static void expect_read_after_socket_release(void)
 {
-    static const move_cb moves[] = {release_at_socket_and_read, NULL};
+    static const move_cb moves[] = {release_at_socket_and_read, nullptr};
     bed.next = bed.fillers[1];
     for (unsigned place = 0; place < PLACES; place++) {
         assert_true(ask(bed.next, PROTO_METHOD_CLAIM, "alice"));
@@ -214,7 +214,7 @@ UNIT_WITH(test_tenure_node_order__a_release_in_the_backlog_goes_first, setup, te
 UNIT_WITH(test_tenure_node_order__the_same_beside_an_open_socket, setup, teardown)
 {
     int idle = connect_node();
-    assert_false(ask(idle, PROTO_METHOD_OWNER, NULL));
+    assert_false(ask(idle, PROTO_METHOD_OWNER, nullptr));
     expect_read_after_socket_release();
     hang_up(idle);
 }
@@ -224,7 +224,7 @@ UNIT_WITH(test_tenure_node_order__the_same_beside_an_open_socket, setup, teardow
 /* While other threads keep the loop busy, a caller who hangs up does not wake it. */
 static void keep_busy(void)
 {
-    send_call(bed.fillers[1], PROTO_METHOD_HELLO, NULL);
+    send_call(bed.fillers[1], PROTO_METHOD_HELLO, nullptr);
 }
 
 static void release_in_process(void)
@@ -235,13 +235,13 @@ static void release_in_process(void)
 static void hang_up_and_read(void)
 {
     hang_up(bed.late);
-    send_call(bed.next, PROTO_METHOD_OWNER, NULL);
+    send_call(bed.next, PROTO_METHOD_OWNER, nullptr);
 }
 
 static void expect_read_after_direct_release(int next)
 {
     static const move_cb moves[] = {keep_busy, keep_busy,          keep_busy,        keep_busy,
-                                    keep_busy, release_in_process, hang_up_and_read, NULL};
+                                    keep_busy, release_in_process, hang_up_and_read, nullptr};
     bed.next = next;
     for (unsigned place = 0; place < PLACES; place++) {
         assert_true(ask(next, PROTO_METHOD_CLAIM, "alice"));

@@ -28,7 +28,7 @@ static int teardown(void **state)
 
 static struct host_node *start_voter(void)
 {
-    struct host_node *a = host_start(folder, "a", NULL);
+    struct host_node *a = host_start(folder, "a", nullptr);
     host_found(a);
     return a;
 }
@@ -43,8 +43,8 @@ static struct host_node *start_non_voter(const struct host_node *a)
 static size_t announcement_count(const struct host_node *host)
 {
     const struct tenure_call call = {.ns = "tenure.run", .deadline_ms = HOST_WAIT_MS};
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_list(host->client, &call, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_list(host->client, &call, &reply, nullptr), TENURE_ERROR_NONE);
     size_t count = reply->lease_count;
     tenure_reply_free(reply);
     return count;
@@ -54,7 +54,7 @@ static void await_announcements(const struct host_node *host, size_t count)
 {
     for (unsigned waited_ms = 0; announcement_count(host) != count; waited_ms += 10) {
         assert_true(waited_ms < HOST_WAIT_MS);
-        (void)poll(NULL, 0, 10);
+        (void)poll(nullptr, 0, 10);
     }
 }
 
@@ -105,20 +105,20 @@ static void stop_slowly(void *ctx, const char *ns, const char *key, uint64_t dea
     (void)ns;
     (void)key;
     (void)deadline_ns;
-    (void)poll(NULL, 0, 3000);
+    (void)poll(nullptr, 0, 3000);
     gateway->has_stopped_sandbox = true;
 }
 
 static struct gateway open_gateway(const struct host_node *host)
 {
-    struct gateway gateway = {.client = tenure_node_client(host->node, NULL, NULL)};
+    struct gateway gateway = {.client = tenure_node_client(host->node, nullptr, nullptr)};
     const struct tenure_keeper_options events = {0};
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 60000, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_keeper_create(gateway.client, &events, &gateway.keeper, NULL),
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_keeper_create(gateway.client, &events, &gateway.keeper, nullptr),
                      TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_take(gateway.keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_take(gateway.keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     return gateway;
 }
@@ -128,7 +128,7 @@ static void *shut_down(void *ctx)
     struct gateway *gateway = ctx;
     const struct tenure_shutdown how = {.deadline_ms = 10000, .stop = stop_slowly, .ctx = gateway};
     gateway->left = tenure_client_shutdown(&gateway->client, &gateway->keeper, &how);
-    return NULL;
+    return nullptr;
 }
 
 UNIT_WITH(test_tenure_node_stop__voter_stays_for_a_shutdown_on_another_thread, setup, teardown)
@@ -137,10 +137,10 @@ UNIT_WITH(test_tenure_node_stop__voter_stays_for_a_shutdown_on_another_thread, s
     struct host_node *b = start_non_voter(a);
     struct gateway gateway = open_gateway(b);
     pthread_t thread;
-    assert_int_equal(pthread_create(&thread, NULL, shut_down, &gateway), 0);
+    assert_int_equal(pthread_create(&thread, nullptr, shut_down, &gateway), 0);
     host_stop(a);
     bool has_stayed = gateway.has_stopped_sandbox;
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(pthread_join(thread, nullptr), 0);
     assert_true(has_stayed);
     assert_int_equal(gateway.left, 0);
     host_stop(b);
@@ -161,7 +161,7 @@ UNIT_WITH(test_tenure_node_stop__forked_child_announces_nothing, setup, teardown
     pid_t child = fork();
     if (child == 0) {
         tenure_node_announce_stop(a->node);
-        (void)poll(NULL, 0, 300);
+        (void)poll(nullptr, 0, 300);
         _exit(0);
     }
     int status = -1;

@@ -28,7 +28,7 @@ __attribute__((visibility("default"))) long syscall(long number, ...)
     if (number == SYS_close) {
         return close((int)values[0]);
     }
-    long (*next)(long number, ...) = NULL;
+    long (*next)(long number, ...) = nullptr;
     void *found = dlsym(RTLD_NEXT, "syscall");
     memcpy(&next, &found, sizeof next);
     return next(number, values[0], values[1], values[2], values[3], values[4], values[5]);

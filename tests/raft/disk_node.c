@@ -71,13 +71,13 @@ static void on_timer(uv_timer_t *timer)
 
 static void turn(struct disk_node *node)
 {
-    replica_turn(node->replica, now_ns(NULL));
+    replica_turn(node->replica, now_ns(nullptr));
     uint64_t next = replica_next_timer_ns(node->replica);
     if (next == UINT64_MAX) {
         (void)uv_timer_stop(&node->timer);
         return;
     }
-    uint64_t now = now_ns(NULL);
+    uint64_t now = now_ns(nullptr);
     uint64_t ms = next > now ? (next - now) / 1000000 + 1 : 0;
     CHECK(uv_timer_start(&node->timer, on_timer, ms, 0) == 0);
 }
@@ -122,7 +122,7 @@ enum status disk_node_open_with(struct disk_node *node, const struct replica_con
     };
     enum status status = replica_open(&config, &callbacks, node->why, &node->replica);
     if (status != STATUS_OK) {
-        if (node->replica != NULL) {
+        if (node->replica != nullptr) {
             replica_close(node->replica, on_closed, node);
             (void)uv_run(&node->loop, UV_RUN_DEFAULT);
             CHECK(node->closed);
@@ -147,9 +147,9 @@ void disk_node_close(struct disk_node *node)
     while (!node->closed) {
         (void)uv_run(&node->loop, UV_RUN_ONCE);
     }
-    uv_close((uv_handle_t *)&node->after_poll, NULL);
-    uv_close((uv_handle_t *)&node->before_poll, NULL);
-    uv_close((uv_handle_t *)&node->timer, NULL);
+    uv_close((uv_handle_t *)&node->after_poll, nullptr);
+    uv_close((uv_handle_t *)&node->before_poll, nullptr);
+    uv_close((uv_handle_t *)&node->timer, nullptr);
     (void)uv_run(&node->loop, UV_RUN_DEFAULT);
     assert_int_equal(uv_loop_close(&node->loop), 0);
     replica_destroy(node->replica);
@@ -220,7 +220,7 @@ int disk_node_make_dir(void **state)
 {
     char *dir = strdup("/tmp/tenure-test-replica-XXXXXX");
     *state = mkdtemp(dir);
-    return *state == NULL ? -1 : 0;
+    return *state == nullptr ? -1 : 0;
 }
 
 int disk_node_remove_dir(void **state)

@@ -33,7 +33,7 @@ void fake_clock_schedule(struct fake_clock *clock, uint64_t at_ns, fake_clock_cb
     if (clock->count == clock->cap) {
         clock->cap = clock->cap == 0 ? 64 : clock->cap * 2;
         clock->events = realloc(clock->events, clock->cap * sizeof(*clock->events));
-        CHECK(clock->events != NULL);
+        CHECK(clock->events != nullptr);
     }
     struct fake_clock_event event = {
         .at_ns = at_ns > clock->now_ns ? at_ns : clock->now_ns,

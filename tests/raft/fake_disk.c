@@ -110,7 +110,7 @@ static struct fake_disk *disk_of(const struct raft_io *io)
 static void *fake_alloc(size_t len)
 {
     void *memory = calloc(1, len > 0 ? len : 1);
-    CHECK(memory != NULL);
+    CHECK(memory != nullptr);
     return memory;
 }
 
@@ -181,7 +181,7 @@ static void stable_append(struct fake_disk *disk, raft_index index,
     stable_drop_from(disk, (size_t)(index - disk->first_index));
     disk->entries =
         realloc(disk->entries, (disk->entry_count + count + 1) * sizeof(*disk->entries));
-    CHECK(disk->entries != NULL);
+    CHECK(disk->entries != nullptr);
     for (size_t idx = 0; idx < count; idx++) {
         disk->entries[disk->entry_count++] = (struct stable_entry){
             .term = entries[idx].term,
@@ -232,17 +232,17 @@ void fake_disk_damage_snapshot(struct fake_disk *disk, uint64_t bit)
 static struct raft_snapshot *stable_snapshot_read(struct fake_disk *disk)
 {
     struct raft_snapshot *copy = raft_calloc(1, sizeof(*copy));
-    CHECK(copy != NULL);
+    CHECK(copy != nullptr);
     copy->index = disk->snapshot.index;
     copy->term = disk->snapshot.term;
     copy->configuration_index = disk->snapshot.configuration_index;
     configuration_copy(&disk->snapshot.configuration, &copy->configuration);
     copy->n_bufs = 1;
     copy->bufs = raft_malloc(sizeof(*copy->bufs));
-    CHECK(copy->bufs != NULL);
+    CHECK(copy->bufs != nullptr);
     copy->bufs[0].len = disk->snapshot.len;
     copy->bufs[0].base = raft_malloc(disk->snapshot.len);
-    CHECK(copy->bufs[0].base != NULL);
+    CHECK(copy->bufs[0].base != nullptr);
     memcpy(copy->bufs[0].base, disk->snapshot.base, disk->snapshot.len);
     return copy;
 }
@@ -292,8 +292,8 @@ static void complete_get(struct fake_disk *disk, struct op_fake *op)
 {
     int code = fake_take_failure(disk, FAKE_DISK_CALL_SNAPSHOT_GET_DONE);
     disk->snapshot_reads++;
-    struct raft_snapshot *snapshot = code == 0 ? stable_snapshot_read(disk) : NULL;
-    if (snapshot != NULL && disk->snapshot.damaged) {
+    struct raft_snapshot *snapshot = code == 0 ? stable_snapshot_read(disk) : nullptr;
+    if (snapshot != nullptr && disk->snapshot.damaged) {
         uint8_t *bytes = snapshot->bufs[0].base;
         uint64_t bit = disk->snapshot.damaged_bit;
         bytes[bit / 8 % snapshot->bufs[0].len] ^= (uint8_t)(1u << bit % 8);
@@ -323,10 +323,10 @@ static struct op_fake *queue_next_due(const struct fake_disk *disk)
     {
         struct op_fake *op = CONTAINER_OF(link, struct op_fake, link);
         if (op->due || !op->may_be_overtaken) {
-            return op->due ? op : NULL;
+            return op->due ? op : nullptr;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Completes every operation that can complete now. */
@@ -334,7 +334,7 @@ static void fake_drain(struct fake_disk *disk)
 {
     while (!disk->stalled && !disk->starved && disk->booted && !disk->crashed) {
         struct op_fake *op = queue_next_due(disk);
-        if (op == NULL) {
+        if (op == nullptr) {
             return;
         }
         list_remove(&op->link);
@@ -426,9 +426,9 @@ static int fake_load(struct raft_io *io, raft_term *term, raft_id *voted_for,
     }
     *term = disk->term;
     *voted_for = disk->vote;
-    *snapshot = disk->snapshot.index != 0 ? stable_snapshot_read(disk) : NULL;
+    *snapshot = disk->snapshot.index != 0 ? stable_snapshot_read(disk) : nullptr;
     *start_index = disk->first_index;
-    *entries = NULL;
+    *entries = nullptr;
     *n_entries = disk->entry_count;
     disk->next_index = disk->first_index + disk->entry_count;
     if (disk->entry_count == 0) {
@@ -440,7 +440,7 @@ static int fake_load(struct raft_io *io, raft_term *term, raft_id *voted_for,
     }
     uint8_t *batch = raft_malloc(len > 0 ? len : 1);
     *entries = raft_malloc(disk->entry_count * sizeof(**entries));
-    CHECK(batch != NULL && *entries != NULL);
+    CHECK(batch != nullptr && *entries != nullptr);
     uint8_t *at = batch;
     for (size_t idx = 0; idx < disk->entry_count; idx++) {
         const struct stable_entry *stable = &disk->entries[idx];
@@ -655,7 +655,7 @@ static void fake_close(struct raft_io *io, raft_io_close_cb cb)
     disk->failing = FAKE_DISK_CALL_NONE;
     CHECK(disk->booted);
     struct list *link;
-    while ((link = list_pop(&disk->queue)) != NULL) {
+    while ((link = list_pop(&disk->queue)) != nullptr) {
         struct op_fake *op = CONTAINER_OF(link, struct op_fake, link);
         op->complete = true;
         if (op->kind == OP_APPEND) {
@@ -702,7 +702,7 @@ void fake_disk_destroy(struct fake_disk *disk)
 {
     CHECK(!disk->booted);
     struct list *link;
-    while ((link = list_pop(&disk->all)) != NULL) {
+    while ((link = list_pop(&disk->all)) != nullptr) {
         free(CONTAINER_OF(link, struct op_fake, all_link));
     }
     stable_drop_from(disk, 0);
@@ -725,7 +725,7 @@ struct raft_io *fake_disk_boot(struct fake_disk *disk)
     disk->opened = false;
     disk->crashed = false;
     disk->term_write = (struct term_write){0};
-    disk->tick = NULL;
+    disk->tick = nullptr;
     disk->next_index = disk->first_index + disk->entry_count;
     disk->io = (struct raft_io){
         .version = 2,
@@ -805,7 +805,7 @@ void fake_disk_crash(struct fake_disk *disk)
 
 void fake_disk_fire(struct fake_disk *disk)
 {
-    if (disk->booted && disk->io.data != NULL) {
+    if (disk->booted && disk->io.data != nullptr) {
         LegacyFireCompletedRequests(disk->io.data);
     }
 }
@@ -902,7 +902,7 @@ raft_term fake_disk_entry(const struct fake_disk *disk, raft_index index, struct
         return 0;
     }
     const struct stable_entry *entry = &disk->entries[index - disk->first_index];
-    if (out_bytes != NULL) {
+    if (out_bytes != nullptr) {
         *out_bytes = slice_from(entry->base, entry->len);
     }
     return entry->term;

@@ -39,7 +39,7 @@ static char kept[64];
 
 static int remove_unless_kept(int dir, const char *path, int flags)
 {
-    if (kept[0] != '\0' && strstr(path, kept) != NULL) {
+    if (kept[0] != '\0' && strstr(path, kept) != nullptr) {
         errno = EPERM;
         return -1;
     }
@@ -68,7 +68,7 @@ static void use_add(struct use *use, const char *path)
 {
     DIR *dir = opendir(path);
     assert_non_null(dir);
-    for (struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+    for (struct dirent *entry = readdir(dir); entry != nullptr; entry = readdir(dir)) {
         struct stat info;
         if (fstatat(dirfd(dir), entry->d_name, &info, 0) != 0 || !S_ISREG(info.st_mode)) {
             continue; /* a file may be removed meanwhile */
@@ -228,16 +228,16 @@ static int make_dir(void **state)
     assert_non_null(dir);
     (void)snprintf(dir, 128, "%.90s/tenure-month-XXXXXX", where);
     *state = mkdtemp(dir);
-    return *state == NULL ? -1 : 0;
+    return *state == nullptr ? -1 : 0;
 }
 
 int main(int argc, char **argv)
 {
-    if (argc != 3 || strtoull(argv[1], NULL, 10) == 0) {
+    if (argc != 3 || strtoull(argv[1], nullptr, 10) == 0) {
         (void)fprintf(stderr, "usage: raft_month ENTRIES DIR\n");
         return 2;
     }
-    entries = strtoull(argv[1], NULL, 10);
+    entries = strtoull(argv[1], nullptr, 10);
     where = argv[2];
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_month__log_stays_small_K13, make_dir,
@@ -245,5 +245,5 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_month__log_stays_small_behind_a_file_that_stays_K13,
                                         make_dir, disk_node_remove_dir),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests(tests, nullptr, nullptr);
 }

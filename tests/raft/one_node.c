@@ -55,7 +55,7 @@ static int on_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **
     uint64_t value = 0;
     memcpy(&value, buf->base, buf->len < sizeof(value) ? buf->len : sizeof(value));
     sum_state_add(&node->state, value);
-    *result = NULL;
+    *result = nullptr;
     return 0;
 }
 
@@ -108,7 +108,7 @@ void one_node_deinit(struct one_node *node)
 struct one_node *one_node_create(raft_id id, unsigned cures)
 {
     struct one_node *node = calloc(1, sizeof(*node));
-    CHECK(node != NULL);
+    CHECK(node != nullptr);
     one_node_init(node, id);
     node->cures = cures;
     return node;
@@ -147,7 +147,7 @@ void one_node_boot(struct one_node *node, unsigned voters, unsigned spares)
     char address[16];
     (void)snprintf(address, sizeof(address), "%llu", node->id);
     CHECK(raft_init(&node->raft, guard_io(node->guard), &node->fsm, node->id, address) == 0);
-    node->raft.tracer = NULL;
+    node->raft.tracer = nullptr;
     raft_seed(&node->raft, (unsigned)rng_next(&node->rng));
     raft_set_pre_vote(&node->raft, true);
     raft_set_heartbeat_timeout(&node->raft, ONE_NODE_TICK_MS);
@@ -175,7 +175,7 @@ void one_node_close(struct one_node *node)
     CHECK(node->up);
     raft_close(&node->raft, on_closed);
     guard_destroy(node->guard);
-    node->guard = NULL;
+    node->guard = nullptr;
     node->up = false;
 }
 
@@ -229,14 +229,14 @@ static void make_entries(const struct one_node_append *append, struct raft_appen
         } else {
             bufs[idx].len = sizeof(entry->value);
             bufs[idx].base = raft_malloc(bufs[idx].len);
-            CHECK(bufs[idx].base != NULL);
+            CHECK(bufs[idx].base != nullptr);
             memcpy(bufs[idx].base, &entry->value, bufs[idx].len);
         }
         len += bufs[idx].len;
     }
     uint8_t *batch = raft_malloc(len);
     out->entries = raft_malloc(append->count * sizeof(*out->entries));
-    CHECK(batch != NULL && out->entries != NULL);
+    CHECK(batch != nullptr && out->entries != nullptr);
     out->n_entries = append->count;
     uint8_t *at = batch;
     for (unsigned idx = 0; idx < append->count; idx++) {
@@ -308,7 +308,7 @@ bool one_node_install(struct one_node *node, raft_id from, raft_term term, raft_
     make_configuration(&message.install_snapshot.conf, 3, 0);
     message.install_snapshot.data.len = sizeof(state);
     message.install_snapshot.data.base = raft_malloc(sizeof(state));
-    CHECK(message.install_snapshot.data.base != NULL);
+    CHECK(message.install_snapshot.data.base != nullptr);
     memcpy(message.install_snapshot.data.base, &state, sizeof(state));
     return one_node_receive(node, &message);
 }
@@ -356,7 +356,7 @@ int one_node_propose(struct one_node *node, uint64_t value)
 {
     struct raft_apply *request = calloc(1, sizeof(*request));
     struct raft_buffer buf = {.len = sizeof(value), .base = raft_malloc(sizeof(value))};
-    CHECK(request != NULL && buf.base != NULL);
+    CHECK(request != nullptr && buf.base != nullptr);
     memcpy(buf.base, &value, sizeof(value));
     int code = raft_apply(&node->raft, request, &buf, 1, on_applied);
     if (code != 0) {
@@ -374,7 +374,7 @@ unsigned one_node_count_sent(const struct one_node *node, unsigned since,
     for (unsigned idx = since; idx < node->sent_count; idx++) {
         if (node->sent[idx].type == type) {
             count++;
-            if (out_last != NULL) {
+            if (out_last != nullptr) {
                 *out_last = node->sent[idx];
             }
         }
@@ -387,7 +387,7 @@ unsigned one_node_count_sent(const struct one_node *node, unsigned since,
 /* Run `body` in a child; how it ended, as from waitpid(). */
 static int run_child(void (*body)(void *arg), void *arg)
 {
-    (void)fflush(NULL);
+    (void)fflush(nullptr);
     pid_t pid = fork();
     CHECK(pid >= 0);
     if (pid == 0) {
@@ -398,7 +398,7 @@ static int run_child(void (*body)(void *arg), void *arg)
         }
         const struct rlimit none = {0, 0};
         (void)setrlimit(RLIMIT_CORE, &none);
-        CHECK(freopen("/dev/null", "w", stderr) != NULL);
+        CHECK(freopen("/dev/null", "w", stderr) != nullptr);
         body(arg);
         _exit(0);
     }
@@ -433,33 +433,33 @@ static long *heap_balance(void)
 static void *count_malloc(void *data, size_t size)
 {
     void *memory = malloc(size);
-    *(long *)data += memory != NULL ? 1 : 0;
+    *(long *)data += memory != nullptr ? 1 : 0;
     return memory;
 }
 
 static void count_free(void *data, void *memory)
 {
-    *(long *)data -= memory != NULL ? 1 : 0;
+    *(long *)data -= memory != nullptr ? 1 : 0;
     free(memory);
 }
 
 static void *count_calloc(void *data, size_t count, size_t size)
 {
     void *memory = calloc(count, size);
-    *(long *)data += memory != NULL ? 1 : 0;
+    *(long *)data += memory != nullptr ? 1 : 0;
     return memory;
 }
 
 static void *count_realloc(void *data, void *memory, size_t size)
 {
-    *(long *)data += memory == NULL ? 1 : 0;
+    *(long *)data += memory == nullptr ? 1 : 0;
     return realloc(memory, size);
 }
 
 static void *count_aligned_alloc(void *data, size_t alignment, size_t size)
 {
     void *memory = aligned_alloc(alignment, size);
-    *(long *)data += memory != NULL ? 1 : 0;
+    *(long *)data += memory != nullptr ? 1 : 0;
     return memory;
 }
 

@@ -47,14 +47,14 @@ static uint32_t crc(const uint8_t *at, size_t len, uint32_t value)
 void raft_files_init(struct raft_files *files)
 {
     (void)snprintf(files->dir, sizeof(files->dir), "./raft-files-XXXXXX");
-    CHECK(mkdtemp(files->dir) != NULL);
+    CHECK(mkdtemp(files->dir) != nullptr);
 }
 
 void raft_files_deinit(struct raft_files *files)
 {
     DIR *dir = opendir(files->dir);
-    CHECK(dir != NULL);
-    for (struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+    CHECK(dir != nullptr);
+    for (struct dirent *entry = readdir(dir); entry != nullptr; entry = readdir(dir)) {
         (void)unlinkat(dirfd(dir), entry->d_name, 0);
     }
     (void)closedir(dir);
@@ -126,16 +126,16 @@ size_t raft_files_len(const struct raft_files *files, const char *name)
 uint64_t raft_files_fingerprint(const struct raft_files *files)
 {
     DIR *dir = opendir(files->dir);
-    CHECK(dir != NULL);
+    CHECK(dir != nullptr);
     uint64_t sum = 0;
-    for (struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+    for (struct dirent *entry = readdir(dir); entry != nullptr; entry = readdir(dir)) {
         if (entry->d_type != DT_REG) {
             continue;
         }
         size_t len = raft_files_len(files, entry->d_name);
         uint8_t *bytes = malloc(len + 1);
         int fd = openat(dirfd(dir), entry->d_name, O_RDONLY);
-        CHECK(bytes != NULL && fd >= 0 && read(fd, bytes, len) == (ssize_t)len);
+        CHECK(bytes != nullptr && fd >= 0 && read(fd, bytes, len) == (ssize_t)len);
         (void)close(fd);
         uint64_t name_hash = hash64(len, entry->d_name, strlen(entry->d_name));
         sum += hash64(name_hash, bytes, len); /* in whatever order they are listed */
@@ -164,7 +164,7 @@ static uint8_t *segment_room(struct raft_segment *segment, size_t len)
     if (segment->len + len > segment->cap) {
         segment->cap = 2 * (segment->len + len);
         segment->base = realloc(segment->base, segment->cap);
-        CHECK(segment->base != NULL);
+        CHECK(segment->base != nullptr);
     }
     uint8_t *at = segment->base + segment->len;
     memset(at, 0, len);
@@ -218,8 +218,8 @@ void raft_files_open(const struct raft_files *files, const struct raft_segment *
 {
     char name[64];
     (void)snprintf(name, sizeof(name), "open-%llu", (unsigned long long)counter);
-    raft_files_write(files, name, segment != NULL ? segment->base : NULL,
-                     segment != NULL ? segment->len : 0);
+    raft_files_write(files, name, segment != nullptr ? segment->base : nullptr,
+                     segment != nullptr ? segment->len : 0);
     raft_files_cut(files, name, RAFT_FILES_SEGMENT_LEN);
 }
 
@@ -240,7 +240,7 @@ void raft_files_snapshot(const struct raft_files *files, uint64_t term, uint64_t
         CHECK(raft_configuration_encode(&configuration, &buf) == 0);
         raft_configuration_close(&configuration);
         uint8_t *bytes = malloc(32 + buf.len);
-        CHECK(bytes != NULL);
+        CHECK(bytes != nullptr);
         put_u64(bytes, 1);
         put_u64(bytes + 16, 1);
         put_u64(bytes + 24, buf.len);

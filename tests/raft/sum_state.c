@@ -15,10 +15,10 @@ void sum_state_save(const struct sum_state *state, struct raft_buffer *out_bufs[
                     unsigned *out_count)
 {
     struct raft_buffer *buf = raft_malloc(sizeof(*buf));
-    CHECK(buf != NULL);
+    CHECK(buf != nullptr);
     buf->len = sizeof(*state);
     buf->base = raft_malloc(sizeof(*state));
-    CHECK(buf->base != NULL);
+    CHECK(buf->base != nullptr);
     memcpy(buf->base, state, sizeof(*state));
     *out_bufs = buf;
     *out_count = 1;

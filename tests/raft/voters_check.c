@@ -99,7 +99,7 @@ const char *voters_check_node(struct voters_check *check, const struct replica *
     const struct raft *raft = &replica->raft;
     /* A node that installs a snapshot has no log yet, and neither votes nor campaigns. */
     if (!replica_running(replica) || raft->snapshot.installing) {
-        return NULL;
+        return nullptr;
     }
     note_creation(check, replica);
     (void)last_configuration(check, replica, raft->commit_index); /* marks it as committed */
@@ -118,5 +118,5 @@ const char *voters_check_node(struct voters_check *check, const struct replica *
                        fake_disk_snapshot_index(disk), stored, covered.index);
         return check->failure;
     }
-    return NULL;
+    return nullptr;
 }

@@ -50,8 +50,8 @@ static struct {
 
 static void *map_zeros(size_t len)
 {
-    void *base =
-        mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    void *base = mmap(nullptr, len, PROT_READ | PROT_WRITE,
+                      MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     CHECK(base != MAP_FAILED);
     return base;
 }
@@ -76,7 +76,7 @@ static void grow_seen(void)
     for (size_t idx = 0; idx < old_cap; idx++) {
         *find_slot(old[idx]) = old[idx];
     }
-    CHECK(old == NULL || munmap(old, old_cap * sizeof *old) == 0);
+    CHECK(old == nullptr || munmap(old, old_cap * sizeof *old) == 0);
 }
 
 void search_mix(const void *bytes, size_t len)
@@ -105,7 +105,7 @@ static void note_state(struct arrival arrival)
 static void save_at(unsigned depth, uint32_t number)
 {
     struct saved_state *saved = &search.path[depth];
-    saved->bytes = saved->bytes != NULL ? saved->bytes : map_zeros(SEARCH_STATE_LEN_MAX);
+    saved->bytes = saved->bytes != nullptr ? saved->bytes : map_zeros(SEARCH_STATE_LEN_MAX);
     saved->number = number;
     saved->len = search.world->save(saved->bytes);
     CHECK(saved->len <= SEARCH_STATE_LEN_MAX);
@@ -160,7 +160,7 @@ void search_require(bool holds, const char *rule)
         return;
     }
     search.is_ending = true;
-    bool is_expected = search.row->breaks != NULL && strcmp(search.row->breaks, rule) == 0;
+    bool is_expected = search.row->breaks != nullptr && strcmp(search.row->breaks, rule) == 0;
     char detail[256];
     (void)snprintf(detail, sizeof detail, "breaks \"%s\"%s", rule,
                    is_expected ? ", as the contract allows" : "");
@@ -192,11 +192,11 @@ void search_reach(bool is_reached, const char *situation)
 static bool conclude(void)
 {
     char detail[256] = "";
-    if (search.row->breaks != NULL) {
+    if (search.row->breaks != nullptr) {
         (void)snprintf(detail, sizeof detail, "does not break \"%s\"", search.row->breaks);
     }
     for (size_t idx = 0; idx < SEARCH_SITUATIONS_MAX; idx++) {
-        if (search.row->situations[idx] != NULL && !search.reached[idx]) {
+        if (search.row->situations[idx] != nullptr && !search.reached[idx]) {
             (void)snprintf(detail, sizeof detail, "never reaches \"%s\"",
                            search.row->situations[idx]);
         }
@@ -224,7 +224,7 @@ static bool run_row(void)
     const int crashes[] = {SIGABRT, SIGILL, SIGSEGV, SIGTRAP};
     for (size_t idx = 0; idx < sizeof crashes / sizeof crashes[0]; idx++) {
         const struct sigaction action = {.sa_handler = on_crash, .sa_flags = (int)SA_RESETHAND};
-        CHECK(sigaction(crashes[idx], &action, NULL) == 0);
+        CHECK(sigaction(crashes[idx], &action, nullptr) == 0);
     }
     search.arrivals = map_zeros(STATES_MAX * sizeof *search.arrivals);
     search.step = NO_STEP;
@@ -251,11 +251,11 @@ static bool is_selected(const struct search_row *row, const char *selection)
 int search_main(int argc, char **argv, const struct search_world *world,
                 const struct search_row *rows)
 {
-    (void)setvbuf(stdout, NULL, _IONBF, 0);
+    (void)setvbuf(stdout, nullptr, _IONBF, 0);
     search.world = world;
     unsigned selected = 0;
     unsigned failed = 0;
-    for (search.row = rows; argc == 2 && search.row->name != NULL; search.row++) {
+    for (search.row = rows; argc == 2 && search.row->name != nullptr; search.row++) {
         if (!is_selected(search.row, argv[1])) {
             continue;
         }
@@ -273,7 +273,7 @@ int search_main(int argc, char **argv, const struct search_world *world,
     }
     if (selected == 0) {
         (void)fprintf(stderr, "usage: %s ci|release", argv[0]);
-        for (; rows->name != NULL; rows++) {
+        for (; rows->name != nullptr; rows++) {
             (void)fprintf(stderr, "|%s", rows->name);
         }
         (void)fprintf(stderr, "\n");

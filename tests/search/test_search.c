@@ -71,7 +71,7 @@ static void expect(struct search_row row, int code, const char *words)
     char text[1024] = "";
     assert_true(dup2(original, STDOUT_FILENO) >= 0 && pread(printed, text, sizeof text - 1, 0) > 0);
     assert_true(close(original) == 0 && close(printed) == 0);
-    if (strstr(text, words) == NULL) {
+    if (strstr(text, words) == nullptr) {
         fail_msg("\"%s\" does not say \"%s\"", text, words);
     }
     assert_int_equal(result, code);

@@ -76,7 +76,7 @@ static void replace_sidecar(struct scene *scene, unsigned host)
 {
     struct sim_node *successor = scene->vacant;
     for (unsigned i = 0; i < HOSTS; i++) {
-        if (scene->hosts[i]->replica != NULL && scene->hosts[i]->link[successor->idx] != 0) {
+        if (scene->hosts[i]->replica != nullptr && scene->hosts[i]->link[successor->idx] != 0) {
             return;
         }
     }
@@ -126,7 +126,7 @@ static void end_faults(struct scene *scene, uint64_t due_ns)
         update_ways(scene);
         if (node->paused) {
             sim_resume(node);
-        } else if (node->replica == NULL && node != scene->vacant) {
+        } else if (node->replica == nullptr && node != scene->vacant) {
             sim_start(node);
         }
     }
@@ -156,12 +156,12 @@ static void play(struct scene *scene, uint64_t ms, unsigned spared)
 static void check_served(struct sim *sim)
 {
     uint64_t since_ns = sim->clock.now_ns;
-    for (unsigned ms = 0; ms < SERVED_MS_MAX && sim_callers_unserved(sim, since_ns) != NULL;
+    for (unsigned ms = 0; ms < SERVED_MS_MAX && sim_callers_unserved(sim, since_ns) != nullptr;
          ms += STEP_MS) {
         sim_steps(sim, STEP_MS);
     }
     const char *holder = sim_callers_unserved(sim, since_ns);
-    if (holder != NULL) {
+    if (holder != nullptr) {
         sim_fail(sim, "%s is not served %u s after the last fault", holder, SERVED_MS_MAX / 1000);
     }
 }

@@ -49,7 +49,7 @@ bool sim_accidents_known(const char *name)
 
 void sim_accidents_begin(struct sim *sim)
 {
-    sim->accidents_on = sim->config.accidents != NULL;
+    sim->accidents_on = sim->config.accidents != nullptr;
     if (sim->accidents_on) {
         sim_accident_end(sim);
     }
@@ -65,7 +65,7 @@ void sim_accidents_heal(struct sim *sim)
 void sim_accidents_finish(struct sim *sim)
 {
     const char *wanted = sim->config.accidents;
-    if (wanted != NULL && (strcmp(wanted, "all") == 0 || strcmp(wanted, "rollback") == 0)) {
+    if (wanted != nullptr && (strcmp(wanted, "all") == 0 || strcmp(wanted, "rollback") == 0)) {
         sim_logs_roll_back_majority(sim);
     }
 }
@@ -73,7 +73,7 @@ void sim_accidents_finish(struct sim *sim)
 void sim_accident_then(struct sim_node *node, uint64_t ms, void (*step)(struct sim_node *node))
 {
     struct step *next = malloc(sizeof *next);
-    CHECK(next != NULL);
+    CHECK(next != nullptr);
     *next = (struct step){.node = node, .run = step};
     fake_clock_schedule(&node->sim->clock, node->sim->clock.now_ns + ms * SIM_MS, on_step, next);
 }
@@ -85,7 +85,7 @@ void sim_accident_end(struct sim *sim)
 
 void sim_accident_kill(struct sim_node *node)
 {
-    if (node->replica != NULL) {
+    if (node->replica != nullptr) {
         node->paused = false;
         sim_kill(node);
     }
@@ -93,7 +93,7 @@ void sim_accident_kill(struct sim_node *node)
 
 void sim_accident_start(struct sim_node *node)
 {
-    if (node->replica == NULL) {
+    if (node->replica == nullptr) {
         sim_start(node);
     }
 }

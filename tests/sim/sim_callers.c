@@ -85,7 +85,7 @@ static void check_rivals(const struct caller *caller)
 /* Ends the wait for a write whose outcome the caller will not learn. */
 static void give_up(struct caller *caller)
 {
-    caller->connection = NULL;
+    caller->connection = nullptr;
     if (caller->is_unchecked && caller->method == PROTO_METHOD_RELEASE) {
         caller->exposed_ns = caller->sim->clock.now_ns + DEADLINE_MS * SIM_MS;
     }
@@ -118,7 +118,7 @@ static void on_reply(void *ctx, const struct proto_reply *reply)
         give_up(caller);
         return;
     }
-    caller->connection = NULL;
+    caller->connection = nullptr;
     enum outcome_kind kind = reply->outcomes[0].outcome.kind;
     if (kind == OUTCOME_KIND_GRANTED || kind == OUTCOME_KIND_RENEWED ||
         kind == OUTCOME_KIND_REESTABLISHED) {
@@ -138,7 +138,7 @@ static void on_timeout(void *arg)
 {
     struct caller *caller = arg;
     struct sim *sim = caller->sim;
-    if (caller->connection != NULL && caller->give_up_ns == sim->clock.now_ns) {
+    if (caller->connection != nullptr && caller->give_up_ns == sim->clock.now_ns) {
         sim_note(sim, caller->owner, UINT64_MAX, 0);
         sim_ports_hang_up(caller->connection, rng_chance(&sim->rng, 200));
         give_up(caller);
@@ -158,7 +158,7 @@ static void send_write(void *arg)
 {
     struct caller *caller = arg;
     struct sim *sim = caller->sim;
-    if (sim->callers->hosts == NULL) {
+    if (sim->callers->hosts == nullptr) {
         return;
     }
     bool roams = !caller->is_holder && caller->port != SIM_PORT_SOCKET;
@@ -166,7 +166,7 @@ static void send_write(void *arg)
         caller->host = (unsigned)rng_below(&sim->rng, sim->callers->host_count);
     }
     struct sim_node *node = sim->callers->hosts[caller->host];
-    if (node->replica == NULL) {
+    if (node->replica == nullptr) {
         send_after(caller, RETRY_NS);
         return;
     }
@@ -245,13 +245,13 @@ const char *sim_callers_unserved(const struct sim *sim, uint64_t since_ns)
             return caller->owner;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void sim_callers_applied(struct sim *sim, const struct changes *changes)
 {
-    for (uint32_t i = 0; sim->callers != NULL && changes != NULL && i < changes_count(changes);
-         i++) {
+    for (uint32_t i = 0;
+         sim->callers != nullptr && changes != nullptr && i < changes_count(changes); i++) {
         struct change change = changes_get(changes, i);
         bool ends = change.kind == CHANGE_KIND_RELEASED || change.kind == CHANGE_KIND_SETTLED;
         for (unsigned at = 0; ends && at < sim->callers->count; at++) {
@@ -267,5 +267,5 @@ void sim_callers_applied(struct sim *sim, const struct changes *changes)
 
 void sim_callers_end(struct sim *sim)
 {
-    sim->callers->hosts = NULL;
+    sim->callers->hosts = nullptr;
 }

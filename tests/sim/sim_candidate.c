@@ -30,7 +30,7 @@ bool sim_candidate_begin(struct sim_node *node)
 
 static bool is_voting_follower(const struct sim_node *node)
 {
-    return node->replica != NULL && node->view.role == ROLE_VOTER && !node->view.leader;
+    return node->replica != nullptr && node->view.role == ROLE_VOTER && !node->view.leader;
 }
 
 static bool campaigns_first(const struct sim_node *node)
@@ -47,9 +47,9 @@ static bool campaigns_first(const struct sim_node *node)
 /* True if another node has stored a vote for this one, in a term that this one has not stored. */
 static bool has_early_vote(const struct sim_node *node)
 {
-    for (unsigned i = 0; i < node->sim->config.nodes && node->replica != NULL; i++) {
+    for (unsigned i = 0; i < node->sim->config.nodes && node->replica != nullptr; i++) {
         const struct fake_disk *disk = node->sim->nodes[i].disk;
-        if (disk != NULL && fake_disk_vote(disk) == node->node_id &&
+        if (disk != nullptr && fake_disk_vote(disk) == node->node_id &&
             fake_disk_term(disk) > fake_disk_term(node->disk)) {
             return true;
         }

@@ -41,7 +41,7 @@ static void note_change(struct sim_node *leader, uint64_t index, uint64_t term)
     }
     changes->sent_index = index;
     changes->sent_term = term;
-    if (changes->doomed == NULL && rng_chance(&sim->rng, DOOMED_PER_MILLE)) {
+    if (changes->doomed == nullptr && rng_chance(&sim->rng, DOOMED_PER_MILLE)) {
         leader->disk_odd = true;
         fake_disk_starve(leader->disk, true); /* a crash loses what waits for space */
         changes->doomed = leader;
@@ -55,7 +55,7 @@ bool sim_changes_refuses(struct sim_node *from, uint64_t peer_id, struct slice b
     struct sim *sim = from->sim;
     struct sim_changes *changes = sim->changes;
     struct message message;
-    if (changes == NULL || changes->is_over || message_decode(bytes, &message) != STATUS_OK) {
+    if (changes == nullptr || changes->is_over || message_decode(bytes, &message) != STATUS_OK) {
         return false;
     }
     bool is_notice = false;
@@ -78,13 +78,13 @@ static void crash_and_start(struct sim *sim)
 {
     struct sim_changes *changes = sim->changes;
     uint64_t now_ns = sim->clock.now_ns;
-    if (changes->doomed != NULL && now_ns >= changes->crash_ns) {
+    if (changes->doomed != nullptr && now_ns >= changes->crash_ns) {
         sim_note(sim, "leader loses a change", changes->doomed->idx, changes->sent_index);
         sim->accidents++;
         sim_accident_kill(changes->doomed);
         changes->start_ns[changes->doomed->idx] =
             now_ns + rng_below(&sim->rng, DOWN_MS_MAX) * SIM_MS;
-        changes->doomed = NULL;
+        changes->doomed = nullptr;
     }
     for (unsigned idx = 0; idx < sim->config.nodes; idx++) {
         if (changes->start_ns[idx] != 0 && now_ns >= changes->start_ns[idx]) {
@@ -98,7 +98,7 @@ static void on_delivered(void *arg)
 {
     struct sim_changes *changes = arg;
     struct sim_node *node = changes->asked;
-    changes->asked = NULL;
+    changes->asked = nullptr;
     dispatch_delivered(node->dispatch, &changes->call, true, sim_local_ns(node));
 }
 
@@ -118,7 +118,7 @@ static uint32_t setting_bit(const char *name)
 
 static bool is_asking(const struct sim_changes *changes)
 {
-    return changes->asked != NULL && changes->asked->incarnation == changes->asked_incarnation;
+    return changes->asked != nullptr && changes->asked->incarnation == changes->asked_incarnation;
 }
 
 /* Does nothing without a leader, or while the last call is under way. */
@@ -142,7 +142,7 @@ static void want_members(struct sim *sim, uint64_t voters, uint64_t standbys)
         .ctx = changes,
     };
     enum status status = dispatch_submit(leader->dispatch, &changes->call, sim_local_ns(leader));
-    changes->asked = status == STATUS_OK ? leader : NULL;
+    changes->asked = status == STATUS_OK ? leader : nullptr;
     changes->asked_incarnation = leader->incarnation;
     sim_note(sim, "wanted", voters, standbys);
     sim_turn_soon(leader);

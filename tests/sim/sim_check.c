@@ -61,7 +61,7 @@ static void check_read(struct sim *sim, const struct read_said *read);
 void sim_check_create(struct sim *sim)
 {
     sim->check = calloc(1, sizeof *sim->check);
-    CHECK(sim->check != NULL);
+    CHECK(sim->check != nullptr);
 }
 
 void sim_check_destroy(struct sim *sim)
@@ -81,7 +81,7 @@ void sim_check_applied(struct sim *sim, unsigned node, uint64_t index,
 {
     struct sim_check *check = sim->check;
     const struct fsm *fsm = replica_fsm(sim->nodes[node].replica);
-    if (changes == NULL) {
+    if (changes == nullptr) {
         index = fsm_index(fsm);
     }
     sim_limits_check_settings(&sim->nodes[node]);
@@ -91,17 +91,17 @@ void sim_check_applied(struct sim *sim, unsigned node, uint64_t index,
     uint64_t digest = fsm_digest(fsm);
     if (said->digest == 0) {
         said->digest = digest;
-        for (uint32_t i = 0; next && changes != NULL && i < changes_count(changes); i++) {
+        for (uint32_t i = 0; next && changes != nullptr && i < changes_count(changes); i++) {
             struct change change = changes_get(changes, i);
             remember(sim, &change);
         }
     } else if (said->digest != digest) {
         sim_fail(sim, "P10: node %u differs at index %llu", node, (unsigned long long)index);
-    } else if (changes != NULL && said->has_changes && said->changes != hash_changes(changes)) {
+    } else if (changes != nullptr && said->has_changes && said->changes != hash_changes(changes)) {
         sim_fail(sim, "P10: node %u tells other changes of index %llu", node,
                  (unsigned long long)index);
     }
-    if (changes != NULL && !said->has_changes) {
+    if (changes != nullptr && !said->has_changes) {
         said->changes = hash_changes(changes);
         said->has_changes = true;
     }
@@ -109,9 +109,9 @@ void sim_check_applied(struct sim *sim, unsigned node, uint64_t index,
         sim_queue_check_applied(sim, fsm, changes);
     }
     check->highest = index > check->highest ? index : check->highest;
-    if (index % INVARIANTS_EVERY == 0 || changes == NULL) {
+    if (index % INVARIANTS_EVERY == 0 || changes == nullptr) {
         const char *broken = invariants_check(fsm);
-        if (broken != NULL) {
+        if (broken != nullptr) {
             sim_fail(sim, "P1: node %u at index %llu: %s", node, (unsigned long long)index, broken);
         }
     }
@@ -122,7 +122,7 @@ void sim_check_booted(struct sim *sim, unsigned node)
 {
     struct sim_check *check = sim->check;
     const struct fsm *fsm = replica_fsm(sim->nodes[node].replica);
-    if (fsm == NULL || fsm_index(fsm) <= check->highest) {
+    if (fsm == nullptr || fsm_index(fsm) <= check->highest) {
         return;
     }
     struct sim_past unseen = {
@@ -132,7 +132,7 @@ void sim_check_booted(struct sim *sim, unsigned node)
         .unseen_after = check->highest,
     };
     check->highest = fsm_index(fsm);
-    sim_queue_check_applied(sim, fsm, NULL);
+    sim_queue_check_applied(sim, fsm, nullptr);
     append_past(&check->all, &unseen);
     for (unsigned key = 0; key < sim->config.keys; key++) {
         append_past(&check->keys[key], &unseen);
@@ -220,7 +220,7 @@ void sim_check_read(struct sim *sim, unsigned key, const struct proto_reply *rep
     *read = (struct read_said){
         .key = key,
         .index = reply->position.index,
-        .held = view->key.base != NULL,
+        .held = view->key.base != nullptr,
         .token = view->token,
     };
     if (read->held) {
@@ -241,7 +241,7 @@ void sim_check_end(struct sim *sim)
         }
         const struct fsm *fsm = replica_fsm(node->replica);
         const char *broken = invariants_check(fsm);
-        if (broken != NULL) {
+        if (broken != nullptr) {
             sim_fail(sim, "P1: node %u: %s", i, broken);
         }
         if (fsm_index(fsm) != check->highest) {
@@ -254,13 +254,13 @@ void sim_check_end(struct sim *sim)
 const struct sim_past *sim_check_past(const struct sim *sim, size_t idx)
 {
     const struct key_history *all = &sim->check->all;
-    return idx < all->count ? &all->items[idx] : NULL;
+    return idx < all->count ? &all->items[idx] : nullptr;
 }
 
 const struct sim_past *sim_check_last(const struct sim *sim, unsigned key)
 {
     const struct key_history *history = &sim->check->keys[key];
-    return history->count == 0 ? NULL : &history->items[history->count - 1];
+    return history->count == 0 ? nullptr : &history->items[history->count - 1];
 }
 
 uint64_t sim_check_entries(const struct sim *sim)
@@ -288,16 +288,17 @@ static void remember(struct sim *sim, const struct change *change)
         return;
     }
     struct key_history *history = &sim->check->keys[key];
-    const struct sim_past *last = history->count == 0 ? NULL : &history->items[history->count - 1];
+    const struct sim_past *last =
+        history->count == 0 ? nullptr : &history->items[history->count - 1];
     bool grant = change->kind == CHANGE_KIND_GRANTED || change->kind == CHANGE_KIND_TRANSFERRED ||
                  change->kind == CHANGE_KIND_REGRANTED ||
                  change->kind == CHANGE_KIND_REESTABLISHED || change->kind == CHANGE_KIND_TEARDOWN;
-    if (grant && last != NULL && last->held && last->state == LEASE_STATE_DEL) {
+    if (grant && last != nullptr && last->held && last->state == LEASE_STATE_DEL) {
         sim_fail(sim, "P2: k%u granted at %llu while its teardown runs", key,
                  (unsigned long long)change->position.index);
     }
     bool others =
-        last != NULL && last->held && !slice_equal(change->owner, slice_text(last->owner));
+        last != nullptr && last->held && !slice_equal(change->owner, slice_text(last->owner));
     if (grant && others && change->kind != CHANGE_KIND_TRANSFERRED) {
         sim_fail(sim, "P1: k%u granted at %llu beside %s, which has it", key,
                  (unsigned long long)change->position.index, last->owner);
@@ -350,7 +351,7 @@ static void *grown(void *array, size_t *cap, size_t count, size_t size)
         larger *= 2;
     }
     uint8_t *memory = realloc(array, larger * size);
-    CHECK(memory != NULL);
+    CHECK(memory != nullptr);
     memset(memory + *cap * size, 0, (larger - *cap) * size);
     *cap = larger;
     return memory;
@@ -381,21 +382,21 @@ static void copy_text(char *out, struct slice text)
 static void check_read(struct sim *sim, const struct read_said *read)
 {
     const struct key_history *history = &sim->check->keys[read->key];
-    const struct sim_past *past = NULL;
-    const struct sim_past *next = NULL;
-    for (size_t i = 0; i < history->count && next == NULL; i++) {
+    const struct sim_past *past = nullptr;
+    const struct sim_past *next = nullptr;
+    for (size_t i = 0; i < history->count && next == nullptr; i++) {
         if (history->items[i].index <= read->index) {
             past = &history->items[i];
         } else {
             next = &history->items[i];
         }
     }
-    if ((past != NULL && past->unseen) || (next != NULL && next->unseen)) {
+    if ((past != nullptr && past->unseen) || (next != nullptr && next->unseen)) {
         return;
     }
-    bool held = past != NULL && past->held;
+    bool held = past != nullptr && past->held;
     bool lapsed = held && !read->held &&
-                  (next == NULL || next->kind == CHANGE_KIND_EXPIRED ||
+                  (next == nullptr || next->kind == CHANGE_KIND_EXPIRED ||
                    next->kind == CHANGE_KIND_GRANTED || next->kind == CHANGE_KIND_REESTABLISHED);
     bool same = held == read->held &&
                 (!held || (past->token == read->token && strcmp(past->owner, read->owner) == 0));

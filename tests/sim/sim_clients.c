@@ -110,7 +110,7 @@ void sim_clients_create(struct sim *sim)
     unsigned others = sim->config.clients * sim->config.nodes;
     sim->client_count = others + sim->config.waiting * sim->config.nodes;
     sim->clients = calloc(sim->client_count + 1, sizeof *sim->clients);
-    CHECK(sim->clients != NULL);
+    CHECK(sim->clients != nullptr);
     sim_history_begin(sim);
     sim_redis_create(sim);
     sim_remote_create(sim);
@@ -124,7 +124,7 @@ void sim_clients_create(struct sim *sim)
         client->node = &sim->nodes[i % sim->config.nodes];
         size_t beliefs = (size_t)OWNERS_OF_CLIENT * sim->config.keys;
         client->beliefs = calloc(beliefs, sizeof *client->beliefs);
-        CHECK(client->beliefs != NULL);
+        CHECK(client->beliefs != nullptr);
         for (size_t at = 0; at < beliefs; at++) {
             held_lease_init(&client->beliefs[at].holding);
         }
@@ -377,7 +377,7 @@ static void count_read(const struct sim_node *node)
     struct sim *sim = node->sim;
     for (unsigned i = 0; sim->config.reads && i < sim->config.nodes; i++) {
         const struct sim_node *asked = &sim->nodes[i];
-        if (asked->replica == NULL || asked->stopped || !asked->view.serving ||
+        if (asked->replica == nullptr || asked->stopped || !asked->view.serving ||
             asked->node_id != node->view.leader_id) {
             continue;
         }
@@ -541,7 +541,7 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     bool is_full = reply->status == STATUS_LIMIT && sim_limits_is_near_budget(sim) &&
                    (reply->method == PROTO_METHOD_TAKE || reply->method == PROTO_METHOD_CLAIM);
     client->served = client->served || reply->status == STATUS_OK || is_full;
-    client->call.ctx = read ? client : NULL;
+    client->call.ctx = read ? client : nullptr;
     sim_at(client->node, sim->clock.now_ns + SOCKET_NS, deliver, client);
 }
 
@@ -566,7 +566,7 @@ static void learn(struct sim_client *client, const struct proto_reply *reply)
         .client = client->idx,
         .request = &client->request,
         .owner = is_read ? "" : client->owners[client->owner],
-        .item = is_read ? &client->items[0] : NULL,
+        .item = is_read ? &client->items[0] : nullptr,
         .called_ns = client->called_ns,
         .reply = reply,
     };
@@ -657,7 +657,7 @@ static void learn_nothing(struct sim_client *client, enum api_error error, bool 
             .client = client->idx,
             .request = &client->request,
             .owner = client->owners[client->owner],
-            .item = op->key_count > 0 ? &client->items[i] : NULL,
+            .item = op->key_count > 0 ? &client->items[i] : nullptr,
             .called_ns = client->called_ns,
             .error = error,
             .by_node = by_node && error == API_ERROR_UNKNOWN,
@@ -680,7 +680,7 @@ static void learn_nothing(struct sim_client *client, enum api_error error, bool 
 static void deliver(void *arg)
 {
     struct sim_client *client = arg;
-    bool wholly = client->call.ctx != NULL;
+    bool wholly = client->call.ctx != nullptr;
     client->asked = false;
     sim_socket_delivered(client->sent, wholly);
     again(client);

@@ -21,7 +21,7 @@ static void start_all(struct sim_node *node);
 void sim_dates_before_bootstrap(struct sim *sim)
 {
     const char *wanted = sim->config.accidents;
-    if (wanted == NULL || (strcmp(wanted, "all") != 0 && strcmp(wanted, "dates") != 0) ||
+    if (wanted == nullptr || (strcmp(wanted, "all") != 0 && strcmp(wanted, "dates") != 0) ||
         rng_chance(&sim->rng, 500)) {
         return;
     }

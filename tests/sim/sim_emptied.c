@@ -13,7 +13,7 @@
 /* Returns the id with which this node asks to join by token, or 0 if it does not ask. */
 static uint64_t joining_id(const struct sim_node *node)
 {
-    bool asks = node->self != NULL && node->node_id == 0 && node->question.len > 0;
+    bool asks = node->self != nullptr && node->node_id == 0 && node->question.len > 0;
     return asks ? keyring_node_id(node->self->keyring) : 0;
 }
 

@@ -106,7 +106,7 @@ static void on_start(void *arg);
 void sim_faults_create(struct sim *sim)
 {
     struct sim_faults *faults = calloc(1, sizeof *faults);
-    CHECK(faults != NULL);
+    CHECK(faults != nullptr);
     sim->faults = faults;
     faults->good_clocks = true;
     if (sim->config.changes) { /* so frequent that some fall between two changes */
@@ -116,7 +116,7 @@ void sim_faults_create(struct sim *sim)
         return;
     }
     faults->pause_ms = 100 + rng_below(&sim->rng, 1500);
-    if (sim->config.accidents != NULL && rng_chance(&sim->rng, 500)) {
+    if (sim->config.accidents != nullptr && rng_chance(&sim->rng, 500)) {
         faults->pause_ms *= RARE_FACTOR; /* the next fault would mend what an accident has left */
     }
     faults->good_clocks = !rng_chance(&sim->rng, 150);
@@ -131,7 +131,7 @@ void sim_faults_create(struct sim *sim)
 void sim_faults_destroy(struct sim *sim)
 {
     free(sim->faults);
-    sim->faults = NULL;
+    sim->faults = nullptr;
 }
 
 int sim_faults_clock_rate(struct sim *sim)
@@ -145,17 +145,17 @@ int sim_faults_clock_rate(struct sim *sim)
 
 bool sim_faults_clocks_good(const struct sim *sim)
 {
-    return sim->faults == NULL || sim->faults->good_clocks;
+    return sim->faults == nullptr || sim->faults->good_clocks;
 }
 
 uint64_t sim_faults_snapshot_entries(const struct sim *sim)
 {
-    return sim->faults == NULL ? 0 : sim->faults->snapshot_entries;
+    return sim->faults == nullptr ? 0 : sim->faults->snapshot_entries;
 }
 
 void sim_faults_zone(const struct sim_node *node, char *out_zone, size_t len)
 {
-    unsigned zones = node->sim->faults == NULL ? 0 : node->sim->faults->zones;
+    unsigned zones = node->sim->faults == nullptr ? 0 : node->sim->faults->zones;
     if (zones > 0) {
         (void)snprintf(out_zone, len, "zone-%u", node->idx % zones);
     }
@@ -168,7 +168,7 @@ bool sim_faults_from_birth(const struct sim *sim)
 
 uint64_t sim_faults_count(const struct sim *sim)
 {
-    return sim->faults == NULL ? 0 : sim->faults->count;
+    return sim->faults == nullptr ? 0 : sim->faults->count;
 }
 
 void sim_faults_disk_normal(struct sim_node *node)
@@ -227,7 +227,7 @@ void sim_faults_begin(struct sim *sim)
 void sim_faults_aim(struct sim *sim, unsigned a, unsigned b, uint64_t after_ns)
 {
     struct fault *fault = malloc(sizeof *fault);
-    CHECK(fault != NULL);
+    CHECK(fault != nullptr);
     *fault = (struct fault){.sim = sim, .epoch = sim->faults->epoch, .a = a, .b = b};
     fake_clock_schedule(&sim->clock, sim->clock.now_ns + after_ns, on_aimed, fault);
 }
@@ -236,7 +236,7 @@ void sim_faults_look(struct sim *sim)
 {
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
-        if (node->replica != NULL && !sim_reads_own_table(node)) {
+        if (node->replica != nullptr && !sim_reads_own_table(node)) {
             node->tableless_ns = sim->clock.now_ns;
         }
     }
@@ -270,7 +270,7 @@ static bool is_calm(const struct sim *sim)
 {
     for (unsigned a = 0; a < sim->config.nodes; a++) {
         const struct sim_node *node = &sim->nodes[a];
-        if (node->replica == NULL || node->paused || node->stopped || node->disk_odd ||
+        if (node->replica == nullptr || node->paused || node->stopped || node->disk_odd ||
             node->stopping_ns != 0) {
             return false;
         }
@@ -287,7 +287,7 @@ static bool is_calm(const struct sim *sim)
 
 void sim_faults_stopped(struct sim_node *node)
 {
-    if (node->sim->faults != NULL) {
+    if (node->sim->faults != nullptr) {
         start_soon(node, 50 + rng_below(&node->sim->rng, RESTART_MS_MAX));
     }
 }
@@ -310,7 +310,7 @@ void sim_faults_heal(struct sim *sim)
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
         sim_faults_disk_normal(node);
-        if (node->replica == NULL) {
+        if (node->replica == nullptr) {
             start_soon(node, 1);
         } else if (node->paused) {
             sim_resume(node);
@@ -324,7 +324,7 @@ void sim_faults_heal(struct sim *sim)
 static void schedule(struct sim *sim)
 {
     struct fault *fault = malloc(sizeof *fault);
-    CHECK(fault != NULL);
+    CHECK(fault != nullptr);
     *fault = (struct fault){.sim = sim, .epoch = sim->faults->epoch};
     uint64_t after_ms = 1 + rng_below(&sim->rng, 2 * sim->faults->pause_ms);
     fake_clock_schedule(&sim->clock, sim->clock.now_ns + after_ms * SIM_MS, on_fault, fault);
@@ -334,7 +334,7 @@ static void on_fault(void *arg)
 {
     struct fault *fault = arg;
     struct sim *sim = fault->sim;
-    if (sim->faults == NULL || fault->epoch != sim->faults->epoch) {
+    if (sim->faults == nullptr || fault->epoch != sim->faults->epoch) {
         free(fault);
         return;
     }
@@ -354,7 +354,7 @@ static void on_aimed(void *arg)
 {
     struct fault *fault = arg;
     struct sim *sim = fault->sim;
-    if (sim->faults == NULL || fault->epoch != sim->faults->epoch) {
+    if (sim->faults == nullptr || fault->epoch != sim->faults->epoch) {
         free(fault);
         return;
     }
@@ -493,7 +493,7 @@ static bool begin_process(struct fault *fault)
     if (fault->kind == FAULT_KILL_ALL) {
         sim_trust_sleep(sim);
         for (unsigned i = 0; i < sim->config.nodes; i++) {
-            if (sim->nodes[i].replica != NULL && !sim->nodes[i].stopped) {
+            if (sim->nodes[i].replica != nullptr && !sim->nodes[i].stopped) {
                 sim->nodes[i].paused = false;
                 sim_kill(&sim->nodes[i]);
                 start_soon(&sim->nodes[i], rng_below(&sim->rng, RESTART_MS_MAX));
@@ -501,7 +501,7 @@ static bool begin_process(struct fault *fault)
         }
         return true;
     }
-    if (node->replica == NULL || node->paused || node->stopped) {
+    if (node->replica == nullptr || node->paused || node->stopped) {
         return false;
     }
     if (fault->kind == FAULT_PAUSE || fault->kind == FAULT_STRANDED) {
@@ -546,10 +546,10 @@ static bool begin_split(struct fault *fault)
 
 bool sim_faults_may_lose_disk(const struct sim *sim)
 {
-    bool may = sim->config.accidents == NULL;
+    bool may = sim->config.accidents == nullptr;
     for (unsigned i = 0; i < sim->config.nodes && may; i++) {
         const struct sim_node *node = &sim->nodes[i];
-        may = node->replica != NULL && !node->stopped;
+        may = node->replica != nullptr && !node->stopped;
         if (may && sim_keeps_log(node)) {
             unsigned gone = 0;
             unsigned voters = sim_voters(node, &gone);
@@ -572,7 +572,7 @@ static void lose_leader(struct sim *sim)
 static bool begin_disk(struct fault *fault)
 {
     struct sim_node *node = &fault->sim->nodes[fault->a];
-    if (node->replica == NULL || node->stopped) {
+    if (node->replica == nullptr || node->stopped) {
         return false;
     }
     static const enum fake_disk_call calls[] = {
@@ -649,7 +649,7 @@ static void flap(struct fault *fault)
 static void on_end(void *arg)
 {
     struct fault *fault = arg;
-    if (fault->sim->faults != NULL && fault->epoch == fault->sim->faults->epoch) {
+    if (fault->sim->faults != nullptr && fault->epoch == fault->sim->faults->epoch) {
         sim_note(fault->sim, "end", (uint64_t)fault->kind, fault->a);
         end(fault);
     }
@@ -715,7 +715,7 @@ static void end(const struct fault *fault)
 
 static void resume(struct sim_node *node)
 {
-    if (node->replica != NULL && node->paused) {
+    if (node->replica != nullptr && node->paused) {
         sim_resume(node);
     }
 }
@@ -724,7 +724,7 @@ static void resume(struct sim_node *node)
 static void last_longer(const struct fault *rest)
 {
     struct fault *fault = malloc(sizeof *fault);
-    CHECK(fault != NULL);
+    CHECK(fault != nullptr);
     *fault = *rest;
     uint64_t lasts_ms = 1 + rng_below(&fault->sim->rng, STRANDED_MS_MAX);
     fake_clock_schedule(&fault->sim->clock, fault->sim->clock.now_ns + lasts_ms * SIM_MS, on_end,
@@ -742,7 +742,7 @@ static void start_soon(struct sim_node *node, uint64_t ms)
 static void on_start(void *arg)
 {
     struct sim_node *node = arg;
-    if (node->sim->faults != NULL && node->replica == NULL && node->sim->failure[0] == '\0' &&
+    if (node->sim->faults != nullptr && node->replica == nullptr && node->sim->failure[0] == '\0' &&
         !node->log_files.contradicted) {
         node->moves += rng_chance(&node->sim->rng, MOVES_PER_MILLE) ? 1 : 0;
         sim_start(node);

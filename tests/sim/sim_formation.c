@@ -127,7 +127,7 @@ static void form(struct sim *sim, unsigned machines)
             formed = !has(machines, i) ||
                      (is_same_cluster(node, &sim->nodes[0]) && sim_glue_is_member(node) &&
                       sim_split_check_granted_ns(node) > since_ns &&
-                      cluster_conflict(node->self) == NULL);
+                      cluster_conflict(node->self) == nullptr);
         }
         if (formed) {
             return;
@@ -159,7 +159,7 @@ static void add_unlisted(struct sim *sim)
 static void stop(struct sim *sim, unsigned machines, bool empties)
 {
     for (unsigned i = 0; i < sim->config.nodes; i++) {
-        if (has(machines, i) && sim->nodes[i].replica != NULL) {
+        if (has(machines, i) && sim->nodes[i].replica != nullptr) {
             sim_kill(&sim->nodes[i]);
         }
         if (has(machines, i) && empties) {
@@ -271,7 +271,7 @@ static void check_outcome(struct sim *sim, unsigned touched)
         const struct sim_node *node = &sim->nodes[i];
         for (unsigned k = 0; k < sim->config.nodes; k++) {
             if (has(granting, i) && has(granting, k) && !is_same_cluster(node, &sim->nodes[k]) &&
-                node->view.leader && cluster_conflict(node->self) == NULL) {
+                node->view.leader && cluster_conflict(node->self) == nullptr) {
                 sim_fail(sim, "the leader %u does not report the cluster of node %u", i, k);
             }
         }

@@ -34,7 +34,7 @@ static void on_names(void *ctx, uint64_t now_ns);
 void sim_glue_open(struct sim_node *sim_node)
 {
     struct context *context = calloc(1, sizeof *context);
-    CHECK(context != NULL);
+    CHECK(context != nullptr);
     context->loop = (struct loop *)(void *)sim_node;
     context->links = (struct links *)(void *)sim_node;
     context->log = (struct log *)(void *)sim_node;
@@ -52,7 +52,7 @@ void sim_glue_open(struct sim_node *sim_node)
     sim_node->self = cluster;
     cluster_load(cluster);
     char why[WHY_LEN];
-    const char *event = NULL;
+    const char *event = nullptr;
     CHECK(discovery_open(cluster->discovery, sim_node->address, why) == STATUS_OK);
     CHECK(cluster_open(cluster, &event, why, sizeof why) == STATUS_OK);
     address_book_raise_boot_counter(cluster->book);
@@ -92,7 +92,7 @@ void sim_glue_closing(struct sim_node *sim_node)
     sim_node->self->context->phase = NODE_PHASE_CLOSING;
     sim_node->stopping_ns = 0;
     cluster_abort(sim_node->self);
-    cluster_close(sim_node->self, on_closed, NULL);
+    cluster_close(sim_node->self, on_closed, nullptr);
 }
 
 /* Every part has closed at once, which cluster_destroy() checks. */
@@ -105,11 +105,11 @@ void sim_glue_close(struct sim_node *sim_node)
 {
     struct context *context = sim_node->self->context;
     cluster_destroy(sim_node->self);
-    sim_node->self = NULL;
+    sim_node->self = nullptr;
     loop_timer_destroy(context->tick);
     free(context);
     tls_destroy(sim_node->tls);
-    sim_node->tls = NULL;
+    sim_node->tls = nullptr;
     buf_deinit(&sim_node->question);
 }
 
@@ -135,14 +135,14 @@ static void on_founded(void *call, enum status status, const char *detail)
 
 void sim_glue_on_view(struct sim_node *sim_node)
 {
-    if (sim_node->self != NULL) { /* else it is not open yet */
+    if (sim_node->self != nullptr) { /* else it is not open yet */
         cluster_on_view(sim_node->self);
     }
 }
 
 void sim_glue_stop(struct sim_node *sim_node)
 {
-    if (sim_node->self == NULL || sim_node->paused || sim_node->stopped ||
+    if (sim_node->self == nullptr || sim_node->paused || sim_node->stopped ||
         sim_node->self->context->phase != NODE_PHASE_RUNNING) {
         return;
     }
@@ -262,8 +262,8 @@ bool sim_glue_finds(const struct sim_node *sim_node, const struct sim_node *othe
 
 bool sim_glue_is_member(const struct sim_node *sim_node)
 {
-    return sim_node->self != NULL && (roster_is_admitted(sim_node->self->roster) ||
-                                      sim_node->view.role != ROLE_NONE);
+    return sim_node->self != nullptr &&
+           (roster_is_admitted(sim_node->self->roster) || sim_node->view.role != ROLE_NONE);
 }
 
 /* --- in the place of node/cluster/dns.c: the linker takes that only if one of these is missing */
@@ -273,7 +273,7 @@ struct dns *dns_create(struct context *context, struct address_book *book,
 {
     (void)book;
     struct dns *dns = calloc(1, sizeof *dns);
-    CHECK(dns != NULL);
+    CHECK(dns != nullptr);
     dns->context = context;
     dns->callbacks = *callbacks;
     dns->timer = loop_timer_create(context->loop, on_names, dns);
@@ -291,7 +291,7 @@ void dns_destroy(struct dns *dns)
 void dns_start(struct dns *dns)
 {
     const struct sim_node *sim_node = dns->context->owner;
-    if (sim_node->sim->split_check == NULL && dns->context->config.bootstrap_expect > 0) {
+    if (sim_node->sim->split_check == nullptr && dns->context->config.bootstrap_expect > 0) {
         dns->callbacks.on_listed(dns->callbacks.ctx, true);
     }
 }

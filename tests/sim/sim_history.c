@@ -17,7 +17,7 @@ static void put_position(FILE *out, struct position position, uint64_t clock_ms)
 
 void sim_history_begin(struct sim *sim)
 {
-    if (sim->config.history != NULL) {
+    if (sim->config.history != nullptr) {
         (void)fprintf(sim->config.history,
                       "{\"kind\":\"history\",\"fresh\":true,\"retention_ms\":%llu}\n",
                       sim_limits_has_budget() ? 1 : TOMBSTONE_RETENTION_MS_DEFAULT);
@@ -27,7 +27,7 @@ void sim_history_begin(struct sim *sim)
 void sim_history_said(struct sim *sim, const struct sim_said *said)
 {
     FILE *out = sim->config.history;
-    if (out == NULL) {
+    if (out == nullptr) {
         return;
     }
     put_asked(out, said);
@@ -36,7 +36,7 @@ void sim_history_said(struct sim *sim, const struct sim_said *said)
     if (said->error != API_ERROR_NONE) {
         (void)fprintf(out, ",\"error\":\"%s\"%s", api_error_name(said->error),
                       said->by_node ? ",\"by_node\":true" : "");
-    } else if (said->outcome != NULL) {
+    } else if (said->outcome != nullptr) {
         put_outcome(out, said);
     } else if (said->request->method == PROTO_METHOD_OWNER) {
         put_read(out, said->reply);
@@ -56,7 +56,7 @@ void sim_history_said(struct sim *sim, const struct sim_said *said)
 
 void sim_history_believed(struct sim *sim, const struct sim_believed *believed)
 {
-    if (sim->config.history != NULL && sim_faults_clocks_good(sim)) {
+    if (sim->config.history != nullptr && sim_faults_clocks_good(sim)) {
         (void)fprintf(sim->config.history,
                       "{\"kind\":\"belief\",\"key\":\"k%u\",\"owner\":\"%s\",\"token\":%" PRIu64
                       ",\"from_ns\":%" PRIu64 ",\"until_ns\":%" PRIu64 "}\n",
@@ -70,8 +70,8 @@ static void put_asked(FILE *out, const struct sim_said *said)
     const struct op *op = &said->request->op;
     (void)fprintf(out, "{\"kind\":\"op\",\"client\":%u,\"node\":\"n%u.%u\",\"key\":\"%.*s\"",
                   said->client, said->node->idx, said->node_incarnation,
-                  said->item == NULL ? 1 : (int)said->item->key.len,
-                  said->item == NULL ? "*" : (const char *)said->item->key.base);
+                  said->item == nullptr ? 1 : (int)said->item->key.len,
+                  said->item == nullptr ? "*" : (const char *)said->item->key.base);
     (void)fprintf(out, ",\"owner\":\"%s\",\"op\":\"%s\",\"ttl_ms\":%" PRIu64, said->owner,
                   proto_method_name(said->request->method), op->ttl_ms);
     (void)fprintf(out, "%s%s", op->destroy ? ",\"destroy\":true" : "",
@@ -96,7 +96,7 @@ static void put_asked(FILE *out, const struct sim_said *said)
     if (op->adopt) {
         (void)fprintf(out, ",\"adopt\":true,\"grace_ms\":%" PRIu64, op->grace_ms);
     }
-    if (said->item != NULL && said->item->has_if_token) {
+    if (said->item != nullptr && said->item->has_if_token) {
         (void)fprintf(out, ",\"if_token\":%" PRIu64, said->item->if_token);
     }
 }
@@ -118,10 +118,10 @@ static void put_redis(const struct sim *sim, const struct sim_said *said)
     if (said->error != API_ERROR_NONE) {
         field = "error";
         word = api_error_name(said->error);
-    } else if (said->outcome != NULL) {
+    } else if (said->outcome != nullptr) {
         const struct outcome *outcome = &said->outcome->outcome;
         word = outcome->token != 0 || outcome->kind == OUTCOME_KIND_RELEASED ? "YES" : "NO";
-    } else if (said->reply->leases[0].key.base != NULL) {
+    } else if (said->reply->leases[0].key.base != nullptr) {
         word = "YES";
         value = said->reply->leases[0].meta;
     }
@@ -166,7 +166,7 @@ static void put_outcome(FILE *out, const struct sim_said *said)
                       blocked->limit, blocked->waiting);
     }
     const struct holder *holder = &outcome->holder;
-    if (holder->owner.base != NULL) {
+    if (holder->owner.base != nullptr) {
         put_holder(out, holder->owner, holder->state, holder->token, holder->ms_left);
     }
     put_position(out, said->outcome->position, said->outcome->clock_ms);
@@ -175,7 +175,7 @@ static void put_outcome(FILE *out, const struct sim_said *said)
 static void put_read(FILE *out, const struct proto_reply *reply)
 {
     const struct lease_view *lease = &reply->leases[0];
-    if (lease->key.base == NULL) {
+    if (lease->key.base == nullptr) {
         (void)fprintf(out, ",\"outcome\":\"NONE\"");
     } else {
         (void)fprintf(out, ",\"outcome\":\"LEASE\"");

@@ -35,10 +35,10 @@ struct inquiry *inquiry_open(struct loop *loop, const struct inquiry_options *op
     char address[ADDRESS_TEXT_LEN];
     address_format(&options->address, address);
     struct inquiry *inquiry = malloc(sizeof *inquiry);
-    CHECK(inquiry != NULL);
+    CHECK(inquiry != nullptr);
     *inquiry = (struct inquiry){
         .older = sim->inquiries,
-        .guest = sim->inquiries != NULL ? sim->inquiries->guest + 1 : SIM_INQUIRY_GUEST_MIN,
+        .guest = sim->inquiries != nullptr ? sim->inquiries->guest + 1 : SIM_INQUIRY_GUEST_MIN,
         .asker = asker,
         .asked = machine_at(sim, address),
         .incarnation = asker->incarnation,
@@ -48,11 +48,11 @@ struct inquiry *inquiry_open(struct loop *loop, const struct inquiry_options *op
     };
     sim->inquiries = inquiry;
     buf_init(&inquiry->bytes, BOOTSTRAP_RECORD_LEN_MAX);
-    CHECK(inquiry->asked != NULL);
+    CHECK(inquiry->asked != nullptr);
     if (is_cut(asker, inquiry->asked)) {
         return inquiry;
     }
-    if (inquiry->asked->self == NULL || inquiry->asked->self->formation == NULL) {
+    if (inquiry->asked->self == nullptr || inquiry->asked->self->formation == nullptr) {
         send_to(asker, on_answered, inquiry);
     } else {
         buf_append(&inquiry->bytes, options->question.base, options->question.len);
@@ -63,7 +63,7 @@ struct inquiry *inquiry_open(struct loop *loop, const struct inquiry_options *op
 
 void inquiry_close(struct inquiry *inquiry)
 {
-    inquiry->on_reply = NULL;
+    inquiry->on_reply = nullptr;
 }
 
 void sim_inquiry_answer(struct sim_node *from, uint64_t guest, struct slice payload)
@@ -84,14 +84,14 @@ void sim_inquiry_dial_peers(struct sim *sim)
 {
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct sim_node *caller = &sim->nodes[i];
-        if (caller->self == NULL || caller->node_id == 0) {
+        if (caller->self == nullptr || caller->node_id == 0) {
             continue;
         }
         struct link_callbacks on = cluster_link_callbacks(caller->self);
         const struct peer_table *peers = address_book_peers(caller->self->book);
         for (uint32_t k = 0; k < peers->count; k++) {
             struct sim_node *called = machine_at(sim, peers->items[k].address);
-            if (called == NULL || called == caller || caller->link[called->idx] != 0 ||
+            if (called == nullptr || called == caller || caller->link[called->idx] != 0 ||
                 !sim_inquiry_can_talk(caller, called) ||
                 !on.claims_peer(caller->self, peers->items[k].id)) {
                 continue;
@@ -107,13 +107,13 @@ void sim_inquiry_dial_peers(struct sim *sim)
 
 bool sim_inquiry_can_talk(const struct sim_node *one, const struct sim_node *other)
 {
-    return one->self != NULL && other->self != NULL && !one->paused && !other->paused &&
+    return one->self != nullptr && other->self != nullptr && !one->paused && !other->paused &&
            !is_cut(one, other);
 }
 
 void sim_inquiry_destroy_all(struct sim *sim)
 {
-    while (sim->inquiries != NULL) {
+    while (sim->inquiries != nullptr) {
         struct inquiry *inquiry = sim->inquiries;
         sim->inquiries = inquiry->older;
         buf_deinit(&inquiry->bytes);
@@ -128,7 +128,7 @@ static struct sim_node *machine_at(struct sim *sim, const char *address)
             return &sim->nodes[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_cut(const struct sim_node *one, const struct sim_node *other)
@@ -157,7 +157,7 @@ static void on_asked(void *arg)
 static void on_answered(void *arg)
 {
     struct inquiry *inquiry = arg;
-    if (inquiry->on_reply != NULL) {
+    if (inquiry->on_reply != nullptr) {
         inquiry->on_reply(inquiry->ctx, inquiry->status, buf_slice(&inquiry->bytes));
     }
 }

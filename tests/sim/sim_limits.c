@@ -32,7 +32,7 @@ uint32_t limit_of(const char *name, uint32_t value)
         return value;
     }
     uint64_t places = 1 + hash64(limits_seed, name, strlen(name)) % (2 * PLACES_MAX);
-    uint64_t small = places * (strstr(name, "_LEN_") != NULL ? PLACE_LEN : 1);
+    uint64_t small = places * (strstr(name, "_LEN_") != nullptr ? PLACE_LEN : 1);
     return places > PLACES_MAX ? value : (uint32_t)min_u64(small, value);
 }
 
@@ -65,7 +65,7 @@ bool sim_limits_is_near_budget(const struct sim *sim)
 {
     bool is_near = false;
     for (unsigned i = 0; sim_limits_has_budget() && i < sim->config.nodes; i++) {
-        if (sim->nodes[i].dispatch != NULL) {
+        if (sim->nodes[i].dispatch != nullptr) {
             const struct memory_plan *plan = dispatch_memory(sim->nodes[i].dispatch);
             is_near = is_near || plan->used_len > plan->budget_len / 4 * 3;
         }
@@ -81,7 +81,7 @@ bool sim_limits_have_delayed(const struct sim *sim)
     uint64_t before = resubmissions_seen;
     resubmissions_seen = 0;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
-        if (sim->nodes[i].dispatch != NULL) {
+        if (sim->nodes[i].dispatch != nullptr) {
             struct dispatch_stats stats;
             dispatch_stats(sim->nodes[i].dispatch, &stats);
             resubmissions_seen += stats.resubmissions;

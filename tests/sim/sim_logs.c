@@ -133,7 +133,7 @@ void sim_logs_roll_back_majority(struct sim *sim)
     write_entries(sim, 1);
     const char *broken = judge_sound_node(sound);
     sim->forked = false;
-    if (broken != NULL) {
+    if (broken != nullptr) {
         sim_fail(sim, "after the rollback of all nodes but %u: %s", sound->idx, broken);
     }
 }
@@ -142,7 +142,7 @@ void sim_logs_roll_back_majority(struct sim *sim)
 static unsigned voters_of(const struct sim_node *node)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = node->replica != NULL ? replica_members(node->replica, members) : 0;
+    unsigned count = node->replica != nullptr ? replica_members(node->replica, members) : 0;
     unsigned voters = 0;
     for (unsigned at = 0; at < count; at++) {
         for (unsigned idx = 0; idx < node->sim->config.nodes; idx++) {
@@ -248,7 +248,7 @@ static void await_leader(struct sim_node *node)
 
 static void copy_disk(struct sim_node *node)
 {
-    if (node->copy == NULL) {
+    if (node->copy == nullptr) {
         const struct fake_disk_env never_booted = {0};
         node->copy = fake_disk_create(&never_booted);
     }
@@ -273,13 +273,13 @@ static void restore_if_harmless(struct sim_node *node)
 {
     struct sim *sim = node->sim;
     raft_index last = fake_disk_last_index(node->disk);
-    raft_term term = fake_disk_entry(node->disk, last, NULL);
-    bool harmless = node->replica == NULL && term == fake_disk_term(node->disk);
+    raft_term term = fake_disk_entry(node->disk, last, nullptr);
+    bool harmless = node->replica == nullptr && term == fake_disk_term(node->disk);
     for (unsigned idx = 0; idx < sim->config.nodes; idx++) {
         const struct sim_node *other = &sim->nodes[idx];
         if (other != node && (sim->logs.voters >> idx & 1) != 0) {
             harmless = harmless && voters_of(other) == sim->logs.voters &&
-                       fake_disk_entry(other->disk, last, NULL) == term;
+                       fake_disk_entry(other->disk, last, nullptr) == term;
         }
     }
     if (harmless) {
@@ -297,7 +297,7 @@ static void await_refill(struct sim_node *node)
 {
     struct sim *sim = node->sim;
     if (fake_disk_last_index(node->disk) >= sim->logs.index ||
-        (node->replica != NULL && !sim_keeps_log(node))) {
+        (node->replica != nullptr && !sim_keeps_log(node))) {
         sim_accident_end(sim);
     } else if (undisturbed(sim) && sim->clock.now_ns >= sim->logs.due_ns) {
         sim_fail(sim, "node %u is not refilled %u ms after its rollback", node->idx, COME_BACK_MS);
@@ -320,7 +320,7 @@ static void write_entries(struct sim *sim, unsigned count)
         buf_init(&bytes, ENTRY_LEN_MAX);
         command_encode(&command, &bytes);
         struct replica_proposal *proposal = malloc(sizeof *proposal);
-        CHECK(proposal != NULL);
+        CHECK(proposal != nullptr);
         *proposal = (struct replica_proposal){.cb = on_written, .deadline_ns = UINT64_MAX};
         if (replica_propose(leader->replica, buf_slice(&bytes), proposal) != STATUS_OK) {
             free(proposal);
@@ -366,10 +366,10 @@ static const char *judge_sound_node(const struct sim_node *sound)
     }
     int leader = sim_leader(sound->sim);
     if (leader < 0) {
-        return has_stopped_the_copies(sound) ? NULL : "there is no leader";
+        return has_stopped_the_copies(sound) ? nullptr : "there is no leader";
     }
     bool votes = (voters_of(&sound->sim->nodes[leader]) >> sound->idx & 1) != 0;
     return sound->log_files.contradicted || !votes || leader == (int)sound->idx
-               ? NULL
+               ? nullptr
                : "it follows a leader that lacks its committed entries";
 }

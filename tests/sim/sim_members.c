@@ -35,7 +35,7 @@ static void on_gone(void *arg);
 void sim_members_design(struct sim_node *node)
 {
     struct design *design = calloc(1, sizeof *design);
-    CHECK(design != NULL);
+    CHECK(design != nullptr);
     unsigned idx = 0;
     CHECK(settings_find(slice_text("replace_after_ms"), &idx));
     design->node = node;
@@ -104,7 +104,7 @@ static uint64_t anybody(struct sim *sim)
 void sim_members_remove(struct sim_node *leader, uint64_t id)
 {
     struct reconfig_call *order = calloc(1, sizeof *order);
-    CHECK(order != NULL);
+    CHECK(order != nullptr);
     order->request =
         (struct reconfig_request){.kind = RECONFIG_KIND_REMOVE, .id = id, .force = true};
     order->deadline_ns = sim_local_ns(leader) + ORDER_MS_MAX * SIM_MS;
@@ -120,11 +120,11 @@ void sim_members_remove(struct sim_node *leader, uint64_t id)
 bool sim_members_order(struct sim *sim)
 {
     struct sim_node *node = &sim->nodes[rng_below(&sim->rng, sim->config.nodes)];
-    if (node->replica == NULL || node->paused || node->stopped) {
+    if (node->replica == nullptr || node->paused || node->stopped) {
         return false;
     }
     struct reconfig_call *order = calloc(1, sizeof *order);
-    CHECK(order != NULL);
+    CHECK(order != nullptr);
     order->request = (struct reconfig_request){
         .kind = (enum reconfig_kind)(RECONFIG_KIND_TRANSFER + rng_below(&sim->rng, 4)),
         .id = anybody(sim),
@@ -165,7 +165,7 @@ void sim_members_ends(struct sim_node *node)
         check_removed(node);
     }
     struct farewell *farewell = malloc(sizeof *farewell);
-    CHECK(farewell != NULL);
+    CHECK(farewell != nullptr);
     *farewell = (struct farewell){.node = node, .incarnation = node->incarnation, .member = member};
     fake_clock_schedule(&node->sim->clock, node->sim->clock.now_ns, on_gone, farewell);
 }
@@ -190,7 +190,7 @@ static void on_gone(void *arg)
     struct farewell farewell = *(struct farewell *)arg;
     free(arg);
     struct sim_node *node = farewell.node;
-    if (node->replica == NULL || node->incarnation != farewell.incarnation) {
+    if (node->replica == nullptr || node->incarnation != farewell.incarnation) {
         return; /* killed meanwhile; it will be told again */
     }
     sim_note(node->sim, farewell.member ? "ended" : "gone", node->idx, node->node_id);

@@ -88,7 +88,7 @@ static struct sim_node *await_commit(struct run *run)
             return &sim->nodes[sim_leader(sim)];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* --- the trouble */
@@ -167,7 +167,7 @@ static void transfer(struct run *run)
     struct sim *sim = run->sim;
     struct sim_node *leader = await_commit(run);
     run->phase = "after a transfer to a sick node";
-    for (unsigned i = 0; leader != NULL && i < sim->config.nodes; i++) {
+    for (unsigned i = 0; leader != nullptr && i < sim->config.nodes; i++) {
         if (is_sick(run, i) && replica_transfer(leader->replica, sim->nodes[i].node_id,
                                                 on_transferred, sim) == STATUS_OK) {
             sim_note(sim, "transfer", leader->idx, i);
@@ -191,7 +191,7 @@ static struct sim_node *await_candidate(struct sim *sim, const struct sim_node *
         }
     }
     sim_fail(sim, "nobody campaigned for %u ms after the leader hung", GAP_MS_MAX);
-    return NULL;
+    return nullptr;
 }
 
 /* A candidate pauses after its pre-vote, and the leader commits without it and dies. */
@@ -199,7 +199,7 @@ static void leave_stale_candidate(struct run *run, struct sim_node *leader)
 {
     sim_pause(leader);
     struct sim_node *candidate = await_candidate(run->sim, leader);
-    if (candidate == NULL) {
+    if (candidate == nullptr) {
         return;
     }
     sim_note(run->sim, "candidate", candidate->idx, 0);
@@ -217,7 +217,7 @@ static void lose_leader(struct run *run)
     uint64_t under_way_ms = run->symptom == SYMPTOM_PAUSES ? 0 : 2 * run->delay_ms;
     advance(run, under_way_ms + rng_below(&run->sim->rng, REST_MS_MAX));
     struct sim_node *leader = await_commit(run);
-    if (leader == NULL) {
+    if (leader == nullptr) {
         return;
     }
     sim_note(run->sim, "loss", leader->idx, run->ending);
@@ -238,7 +238,7 @@ void sim_minority_run(struct sim *sim)
     struct run run = {.sim = sim, .phase = "during the trouble"};
     advance(&run, 2 * WRITE_MS); /* until the last promotion is committed */
     const struct sim_node *leader = await_commit(&run);
-    if (leader == NULL) {
+    if (leader == nullptr) {
         return;
     }
     draw_plan(&run, leader);

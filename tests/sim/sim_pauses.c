@@ -28,7 +28,7 @@ static void change(struct sim *sim)
         struct sim_node *node = &sim->nodes[i];
         if ((pauses->disks >> i & 1) != 0) {
             sim_faults_disk_normal(node);
-        } else if ((disks >> i & 1) != 0 && node->replica != NULL) {
+        } else if ((disks >> i & 1) != 0 && node->replica != nullptr) {
             node->disk_odd = true;
             fake_disk_stall(node->disk, true);
         }

@@ -96,7 +96,7 @@ int getsockopt(int fd, int level, int optname, void *optval, socklen_t *optlen)
 
 int setsockopt(int fd, int level, int optname, const void *optval, socklen_t optlen)
 {
-    CHECK(fd == 0 && level == IPPROTO_TCP && optname == TCP_QUICKACK && optval != NULL &&
+    CHECK(fd == 0 && level == IPPROTO_TCP && optname == TCP_QUICKACK && optval != nullptr &&
           optlen > 0);
     return 0;
 }
@@ -161,7 +161,8 @@ void json_call_submit(struct json_call *call)
     call->dispatch = (struct dispatch_call){
         .request = request,
         .deadline_ns = request->deadline_ns,
-        .client_waits = request->op.ordered && !request->has_index ? json_order_client_waits : NULL,
+        .client_waits =
+            request->op.ordered && !request->has_index ? json_order_client_waits : nullptr,
         .on_done = on_done,
         .ctx = call,
         .submitted_ns = now_ns,
@@ -297,11 +298,11 @@ void sim_ports_hang_up(struct sim_connection *connection, bool resets)
 
 void sim_ports_before_turn(struct sim_node *node)
 {
-    if (node->sim->ports == NULL) {
+    if (node->sim->ports == nullptr) {
         return;
     }
     struct front_ends *ends = front_ends_of(node);
-    if (ends->json.config.dispatch == NULL) {
+    if (ends->json.config.dispatch == nullptr) {
         ends->json = (struct json_api){
             .config = {.loop = (struct loop *)(void *)node, .dispatch = node->dispatch},
             .http = (struct http *)(void *)ends,
@@ -329,7 +330,7 @@ void sim_ports_before_turn(struct sim_node *node)
 
 void sim_ports_after_turn(struct sim_node *node)
 {
-    if (node->sim->ports == NULL) {
+    if (node->sim->ports == nullptr) {
         return;
     }
     json_api_turn(&front_ends_of(node)->json);
@@ -343,7 +344,7 @@ void sim_ports_after_turn(struct sim_node *node)
             list_remove(link);
             free(connection);
         } else if (connection->write.port == SIM_PORT_REDIS && !connection->has_hung_up &&
-                   request != NULL &&
+                   request != nullptr &&
                    request->overtaken_count >=
                        connection->call.dispatch.redis.earlier_refusals + UNCHECKED_REFUSAL) {
             connection->write.on_unchecked(connection->write.ctx);
@@ -353,11 +354,11 @@ void sim_ports_after_turn(struct sim_node *node)
 
 void sim_ports_node_died(struct sim_node *node)
 {
-    if (node->sim->ports == NULL) {
+    if (node->sim->ports == nullptr) {
         return;
     }
     struct front_ends *ends = front_ends_of(node);
-    for (struct list *link; (link = list_pop(&ends->connections)) != NULL;) {
+    for (struct list *link; (link = list_pop(&ends->connections)) != nullptr;) {
         struct sim_connection *connection = CONTAINER_OF(link, struct sim_connection, link);
         if (!connection->has_ended) {
             json_order_deinit(&connection->call);

@@ -61,11 +61,11 @@ static const struct place *find_place(const struct places *places, const struct 
 /* Need 0 is the job's own key, and the others are its permits. */
 static struct need need_of(const struct sim_job *job, unsigned idx)
 {
-    const struct permit *permit = idx == 0 ? NULL : &job->permits[idx - 1];
+    const struct permit *permit = idx == 0 ? nullptr : &job->permits[idx - 1];
     return (struct need){
         .key = slice_text(job->names[idx]),
-        .weight = permit == NULL || permit->exclusive ? PERMIT_ALL : permit->weight,
-        .limit = permit == NULL || permit->limit == 0 ? PERMIT_ALL : permit->limit,
+        .weight = permit == nullptr || permit->exclusive ? PERMIT_ALL : permit->weight,
+        .limit = permit == nullptr || permit->limit == 0 ? PERMIT_ALL : permit->limit,
     };
 }
 
@@ -90,11 +90,11 @@ void sim_queue_check_applied(struct sim *sim, const struct fsm *fsm, const struc
     check->fsm = fsm;
     check->after.count = 0;
     fsm_query_queues(fsm, &all, fsm_clock_ms(fsm), on_queue, check);
-    if (changes == NULL) {
+    if (changes == nullptr) {
         check->holder_count = 0;
         fsm_query_list(fsm, &all, fsm_clock_ms(fsm), on_lease, check);
     }
-    for (uint32_t i = 0; changes != NULL && i < changes_count(changes); i++) {
+    for (uint32_t i = 0; changes != nullptr && i < changes_count(changes); i++) {
         struct change change = changes_get(changes, i);
         if (slice_equal(change.ns, all.ns)) {
             follow(check, &change);
@@ -191,8 +191,9 @@ static void check_grant(const struct sim_queue_check *check, const struct sim_jo
             const struct place *place = &check->after.items[i];
             const struct place *before = find_place(&check->before, place->job, place->need);
             struct need theirs = need_of(place->job, place->need);
-            if (before != NULL && before->number == place->number && place->job != job &&
-                (own == NULL || place->number < own->number) && slice_equal(theirs.key, need.key)) {
+            if (before != nullptr && before->number == place->number && place->job != job &&
+                (own == nullptr || place->number < own->number) &&
+                slice_equal(theirs.key, need.key)) {
                 used += theirs.weight;
                 need.limit = min_u64(need.limit, theirs.limit);
             }
@@ -207,15 +208,15 @@ static void check_grant(const struct sim_queue_check *check, const struct sim_jo
 static void check_progress(struct sim_queue_check *check)
 {
     struct sim *sim = check->sim;
-    const struct place *oldest = NULL;
+    const struct place *oldest = nullptr;
     for (unsigned i = 0; i < check->after.count; i++) {
         const struct place *place = &check->after.items[i];
-        oldest = oldest == NULL || place->number < oldest->number ? place : oldest;
+        oldest = oldest == nullptr || place->number < oldest->number ? place : oldest;
         if (is_overdue(sim, place->job->left_ns)) {
             sim_fail(sim, "Q5: %s has left, and its ticket stays", place->job->owner);
         }
     }
-    bool fits = oldest != NULL;
+    bool fits = oldest != nullptr;
     for (unsigned idx = 0; fits && idx <= oldest->job->permit_count; idx++) {
         struct need need = need_of(oldest->job, idx);
         fits = used_of(check, need.key) + need.weight <= need.limit;
@@ -260,5 +261,5 @@ static const struct place *find_place(const struct places *places, const struct 
             return &places->items[i];
         }
     }
-    return NULL;
+    return nullptr;
 }

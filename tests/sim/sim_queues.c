@@ -155,7 +155,7 @@ static void next_call(void *arg)
     struct sim_queues *queues = sim->queues;
     queues->ending_ns =
         sim->ending && queues->ending_ns == 0 ? sim->clock.now_ns : queues->ending_ns;
-    if (client->job == NULL && sim->ending) {
+    if (client->job == nullptr && sim->ending) {
         client->busy = false;
         return;
     }
@@ -163,9 +163,9 @@ static void next_call(void *arg)
         sim_fail(sim, "Q5: %s still waits for %s, long after the last job began",
                  client->job->owner, client->job->names[0]);
     }
-    if (client->job == NULL && rng_chance(&sim->rng, 600)) {
+    if (client->job == nullptr && rng_chance(&sim->rng, 600)) {
         client->next = PROTO_METHOD_DESCRIBE;
-    } else if (client->job == NULL) {
+    } else if (client->job == nullptr) {
         client->job = job_create(client);
         client->next = client->job->fair ? PROTO_METHOD_ACQUIRE : PROTO_METHOD_CLAIM;
     }
@@ -263,7 +263,7 @@ static void make_request(struct client *client)
                .keys = &client->item,
                .key_count = 1},
     };
-    if (job == NULL) {
+    if (job == nullptr) {
         name_key(sim, rng_chance(&sim->rng, 500) ? "lock" : "seats", client->described);
         client->item = (struct key_item){.key = slice_text(client->described)};
         return;
@@ -276,7 +276,7 @@ static void make_request(struct client *client)
         request->op.ttl_ms = job->ttl_ms;
     }
     if (asks_for_lease(client)) {
-        request->op.permits = job->permit_count > 0 ? job->permits : NULL;
+        request->op.permits = job->permit_count > 0 ? job->permits : nullptr;
         request->op.permit_count = job->permit_count;
         bool waits = sim->ending || !rng_chance(&sim->rng, 100);
         request->wait_ms = waits ? WAIT_MS_MIN + rng_below(&sim->rng, WAIT_MS_SPREAD) : 0;
@@ -326,7 +326,7 @@ static void deliver(void *arg)
     dispatch_delivered(client->node->dispatch, &client->call, client->reply_read,
                        sim_local_ns(client->node));
     sim_turn_soon(client->node);
-    bool goes_on = client->job != NULL && client->next == PROTO_METHOD_ACQUIRE;
+    bool goes_on = client->job != nullptr && client->next == PROTO_METHOD_ACQUIRE;
     again(client, goes_on ? 5 * SIM_MS : THINK_NS_MAX);
 }
 
@@ -336,25 +336,25 @@ static void learn(struct client *client, const struct proto_reply *reply)
     struct sim_job *job = client->job;
     struct sim_said said = said_of(client);
     said.reply = reply;
-    said.outcome = reply->outcome_count > 0 ? &reply->outcomes[0] : NULL;
+    said.outcome = reply->outcome_count > 0 ? &reply->outcomes[0] : nullptr;
     sim_history_said(sim, &said);
-    if (job == NULL) {
+    if (job == nullptr) {
         return;
     }
     job->asking_ns = 0;
-    if (said.outcome != NULL && said.outcome->outcome.token != 0) {
+    if (said.outcome != nullptr && said.outcome->outcome.token != 0) {
         uint64_t lasts_ns = reply->waited_ms * SIM_MS + job->ttl_ms * SIM_MS / 100 * 99;
         job->believes_until_ns = sim_when_ns(client->node, client->sent_ns + lasts_ns);
         sim->queues->waited += reply->waited_ms > 0 ? 1 : 0;
         client->next = rng_chance(&sim->rng, 200) ? PROTO_METHOD_RENEW : PROTO_METHOD_RELEASE;
-        client->job = rng_chance(&sim->rng, DIES_PER_MILLE) ? NULL : job;
+        client->job = rng_chance(&sim->rng, DIES_PER_MILLE) ? nullptr : job;
     } else if (!asks_for_lease(client)) {
-        client->job = NULL;
+        client->job = nullptr;
     } else if (!client->request.stay) {
         stop_waiting(client);
     } else if (!sim->ending && rng_chance(&sim->rng, 200)) {
         client->next = PROTO_METHOD_WITHDRAW;
-        client->job = rng_chance(&sim->rng, 200) ? NULL : job; /* it may die between two calls */
+        client->job = rng_chance(&sim->rng, 200) ? nullptr : job; /* it may die between two calls */
     }
 }
 
@@ -385,7 +385,7 @@ static void stop_waiting(struct client *client)
     if (client->request.wait_ms > 0) {
         client->job->left_ns = client->node->sim->clock.now_ns;
     }
-    client->job = NULL;
+    client->job = nullptr;
 }
 
 static struct sim_said said_of(const struct client *client)
@@ -395,7 +395,7 @@ static struct sim_said said_of(const struct client *client)
         .node_incarnation = client->node_incarnation,
         .client = FIRST_CLIENT + (unsigned)(client - client->node->sim->queues->clients),
         .request = &client->request,
-        .owner = client->job == NULL ? "" : client->job->owner,
+        .owner = client->job == nullptr ? "" : client->job->owner,
         .item = &client->item,
         .called_ns = client->called_ns,
     };

@@ -71,7 +71,7 @@ static uint64_t safe_ns(uint64_t ttl_ms);
 void sim_redis_create(struct sim *sim)
 {
     sim->redis = calloc(1, sizeof *sim->redis);
-    CHECK(sim->redis != NULL);
+    CHECK(sim->redis != nullptr);
     sim->redis->count = sim->config.redis ? sim->config.nodes : 0;
     for (unsigned i = 0; i < sim->redis->count; i++) {
         sim->redis->connections[i].node = &sim->nodes[i];
@@ -258,7 +258,7 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     } else {
         learn_nothing(connection, status_api_error(reply->status), true);
     }
-    call->ctx = NULL;
+    call->ctx = nullptr;
     sim_at(connection->node, sim->clock.now_ns + 1, hand_back, connection);
 }
 
@@ -270,7 +270,7 @@ static void hand_back(void *arg)
     struct sim_node *node = connection->node;
     struct dispatch_call *call = &connection->call;
     if (connection->answered) {
-        dispatch_delivered(node->dispatch, call, call->ctx == NULL, sim_local_ns(node));
+        dispatch_delivered(node->dispatch, call, call->ctx == nullptr, sim_local_ns(node));
     } else {
         dispatch_abandon(node->dispatch, call, sim_local_ns(node));
     }
@@ -285,7 +285,7 @@ static void learn(struct connection *connection, const struct proto_reply *reply
     said.reply = reply;
     bool mine = false;
     if (connection->verb == VERB_GET) {
-        mine = reply->leases[0].key.base != NULL &&
+        mine = reply->leases[0].key.base != nullptr &&
                slice_equal(reply->leases[0].meta, slice_text(connection->value));
     } else {
         said.outcome = &reply->outcomes[0];

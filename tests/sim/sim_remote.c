@@ -86,7 +86,7 @@ void sim_remote_create(struct sim *sim)
 void sim_remote_destroy(struct sim *sim)
 {
     struct list *link;
-    while ((link = list_pop(&sim->remote->flights)) != NULL) {
+    while ((link = list_pop(&sim->remote->flights)) != nullptr) {
         free(CONTAINER_OF(link, struct flight, link));
     }
     free(sim->remote);
@@ -166,7 +166,7 @@ static void next_call(void *arg)
         client->busy = false;
         return;
     }
-    if (node->dispatch == NULL) { /* the connection is refused */
+    if (node->dispatch == nullptr) { /* the connection is refused */
         client->node = (client->node + 1) % sim->config.nodes;
         again(client);
         return;
@@ -253,7 +253,7 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     }
     sim_note(sim, "remote", (uint64_t)reply->status, reply->position.index);
     sim->remote->late += reply->status == STATUS_CHANNEL_CLOSED ? 1 : 0;
-    call->ctx = flight->awaited ? flight : NULL;
+    call->ctx = flight->awaited ? flight : nullptr;
     sim_at(flight->node, sim->clock.now_ns + 1, hand_back, flight);
     if (reply->status != STATUS_OK) {
         fail(flight, reply->status);
@@ -268,7 +268,8 @@ static void hand_back(void *arg)
     struct flight *flight = arg;
     struct sim_node *node = flight->node;
     flight->live = false;
-    dispatch_delivered(node->dispatch, &flight->call, flight->call.ctx != NULL, sim_local_ns(node));
+    dispatch_delivered(node->dispatch, &flight->call, flight->call.ctx != nullptr,
+                       sim_local_ns(node));
     sim_turn_soon(node);
 }
 
@@ -305,7 +306,7 @@ static void fail(struct flight *flight, enum status status)
         sim_fail(client->sim, "a remote call ended in %s", status_name(status));
     }
     if (flight->request.op.remote) {
-        record(flight, error, NULL);
+        record(flight, error, nullptr);
         if (error == API_ERROR_UNKNOWN || status == STATUS_CHANNEL_CLOSED) {
             client->unclosed[client->unclosed_count++] = client->channel;
             open_channel(client);
@@ -335,7 +336,7 @@ static void record(const struct flight *flight, enum api_error error,
         .called_ns = flight->called_ns,
         .error = error,
         .reply = reply,
-        .outcome = write && reply != NULL ? &reply->outcomes[0] : NULL,
+        .outcome = write && reply != nullptr ? &reply->outcomes[0] : nullptr,
     };
     sim_history_said(flight->client->sim, &said);
 }

@@ -15,7 +15,7 @@ bool sim_snapshot_damage_begin(struct sim_node *node)
 {
     int leader = sim_leader(node->sim);
     if (sim_faults_snapshot_entries(node->sim) == 0 || leader < 0 ||
-        (unsigned)leader == node->idx || node->replica == NULL || !sim_keeps_log(node)) {
+        (unsigned)leader == node->idx || node->replica == nullptr || !sim_keeps_log(node)) {
         return false;
     }
     sim_accident_kill(node);
@@ -27,11 +27,11 @@ static void damage_when_behind(struct sim_node *node)
 {
     struct sim *sim = node->sim;
     int leader = sim_leader(sim);
-    struct fake_disk *disk = leader >= 0 ? sim->nodes[leader].disk : NULL;
-    if (disk != NULL && fake_disk_first_index(disk) > fake_disk_last_index(node->disk) + 1) {
+    struct fake_disk *disk = leader >= 0 ? sim->nodes[leader].disk : nullptr;
+    if (disk != nullptr && fake_disk_first_index(disk) > fake_disk_last_index(node->disk) + 1) {
         fake_disk_damage_snapshot(disk, rng_below(&sim->rng, UINT32_MAX));
         sim_note(sim, "snapshot_damaged", (uint64_t)leader, fake_disk_snapshot_index(disk));
-    } else if (node->replica == NULL && !rng_chance(&sim->rng, GIVE_UP)) {
+    } else if (node->replica == nullptr && !rng_chance(&sim->rng, GIVE_UP)) {
         sim_accident_then(node, LOOK_MS, damage_when_behind);
         return;
     }

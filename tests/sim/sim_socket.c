@@ -103,7 +103,7 @@ enum status sim_socket_read(struct sim_socket_call *sent)
 bool sim_socket_was_refused(const struct sim_socket_call *sent)
 {
     const struct request *request = sent->call.internal;
-    return request->refusal != NULL;
+    return request->refusal != nullptr;
 }
 
 static void wake(void *node)
@@ -170,7 +170,7 @@ void sim_socket_after_turn(struct sim_node *node)
 void sim_socket_node_died(struct sim_node *node)
 {
     struct list *link;
-    while ((link = list_pop(&node->socket_calls)) != NULL) {
+    while ((link = list_pop(&node->socket_calls)) != nullptr) {
         free(CONTAINER_OF(link, struct sim_socket_call, link));
     }
 }

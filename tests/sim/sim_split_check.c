@@ -49,7 +49,7 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
 void sim_split_check_create(struct sim *sim)
 {
     sim->split_check = calloc(1, sizeof *sim->split_check);
-    CHECK(sim->split_check != NULL);
+    CHECK(sim->split_check != nullptr);
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         sim->split_check->machines[i].node = &sim->nodes[i];
     }
@@ -65,11 +65,11 @@ void sim_split_check_look(struct sim *sim)
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct machine *machine = &sim->split_check->machines[i];
         const struct sim_node *first = &sim->nodes[0];
-        if (machine->node->self != NULL && first->self != NULL &&
+        if (machine->node->self != nullptr && first->self != nullptr &&
             !sim_inquiry_can_talk(machine->node, first)) {
             sim->split_check->disturbed_ns = sim->clock.now_ns; /* a cut or a pause lasts */
         }
-        if (machine->node->self != NULL && !machine->node->offline) {
+        if (machine->node->self != nullptr && !machine->node->offline) {
             watch_machine(machine);
             run_client(machine);
         }

@@ -69,7 +69,7 @@ static bool are_ready(const struct sim *sim, unsigned nodes)
 {
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         const struct cluster *cluster = sim->nodes[i].self;
-        if (has(nodes, i) && (cluster == NULL || !cluster_is_ready(cluster))) {
+        if (has(nodes, i) && (cluster == nullptr || !cluster_is_ready(cluster))) {
             return false;
         }
     }
@@ -170,7 +170,7 @@ static void stagger(const struct script *script, unsigned nodes, void (*act)(str
 
 static void start_if_down(struct sim_node *node)
 {
-    if (node->replica == NULL) {
+    if (node->replica == nullptr) {
         sim_note(node->sim, "start", node->idx, node->node_id);
         sim_start(node);
     }

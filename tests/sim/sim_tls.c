@@ -41,7 +41,7 @@ static void connection_close(struct connection *connection)
 void sim_tls_create(struct sim *sim)
 {
     sim->tls = calloc(1, sizeof *sim->tls);
-    CHECK(sim->tls != NULL);
+    CHECK(sim->tls != nullptr);
     buf_init(&sim->tls->sealed, TLS_CIPHERTEXT_LEN_MAX(FRAME_LEN_MAX));
     buf_init(&sim->tls->plain, TLS_PLAIN_LEN_MAX(TLS_CIPHERTEXT_LEN_MAX(FRAME_LEN_MAX)));
 }
@@ -60,7 +60,7 @@ void sim_tls_destroy(struct sim *sim)
 
 bool sim_tls_speaks(const struct sim_node *node)
 {
-    return !node->sim->config.sealed || node->tls != NULL;
+    return !node->sim->config.sealed || node->tls != nullptr;
 }
 
 /* Each in turn, until nobody has anything to say. NULL, or why one of them has ended it. */
@@ -73,18 +73,18 @@ static const char *greet(struct tls_session *dialling, struct tls_session *diall
     buf_init(&said[0], SAID_LEN_MAX);
     buf_init(&said[1], SAID_LEN_MAX);
     buf_init(&plain, TLS_PLAIN_LEN_MAX(SAID_LEN_MAX));
-    const char *why = NULL;
+    const char *why = nullptr;
     tls_session_begin(dialling, &said[0]);
     for (unsigned i = 0; said[i].len > 0; i = 1 - i) {
         sim_machine_run_on(machines[1 - i]);
         enum status st =
             tls_session_receive(ends[1 - i], buf_slice(&said[i]), &plain, &said[1 - i]);
         buf_clear(&said[i]);
-        if (st != STATUS_OK && why == NULL) {
+        if (st != STATUS_OK && why == nullptr) {
             why = tls_session_why(ends[1 - i]);
         }
     }
-    CHECK(plain.len == 0 && (why != NULL || tls_session_ready(dialled)));
+    CHECK(plain.len == 0 && (why != nullptr || tls_session_ready(dialled)));
     buf_deinit(&said[0]);
     buf_deinit(&said[1]);
     buf_deinit(&plain);
@@ -102,23 +102,23 @@ bool sim_tls_greet(struct sim_node *dialled, struct sim_node *by, unsigned link)
     connection->ends[dialled->idx < by->idx] = ours;
     const char *why = greet(ours, theirs, (unsigned[]){by->idx, dialled->idx});
     /* As node/net/link/handshake.c has it: who says who it is has to prove it. */
-    if (why == NULL && (tls_session_peer_id(ours) != dialled->node_id ||
-                        tls_session_peer_id(theirs) != by->node_id)) {
+    if (why == nullptr && (tls_session_peer_id(ours) != dialled->node_id ||
+                           tls_session_peer_id(theirs) != by->node_id)) {
         why = "its certificate is another node's";
     }
-    if (why != NULL) {
+    if (why != nullptr) {
         sim_note(by->sim, "refused", by->idx, dialled->idx);
         sim_glue_refused(by, dialled, why);
         connection_close(connection);
     }
-    return why == NULL;
+    return why == nullptr;
 }
 
 bool sim_tls_admits(const struct sim_node *node, struct tls *stranger)
 {
     struct tls_session *ours = tls_session_create(node->tls, false);
     struct tls_session *theirs = tls_session_create(stranger, true);
-    bool admitted = greet(theirs, ours, (unsigned[]){node->idx, node->idx}) == NULL &&
+    bool admitted = greet(theirs, ours, (unsigned[]){node->idx, node->idx}) == nullptr &&
                     tls_session_peer_id(ours) != 0;
     tls_session_destroy(ours);
     tls_session_destroy(theirs);

@@ -61,7 +61,7 @@ static uint64_t on_time(void *ctx);
 void sim_trust_create(struct sim *sim)
 {
     sim->trust = calloc(1, sizeof *sim->trust);
-    CHECK(sim->trust != NULL);
+    CHECK(sim->trust != nullptr);
     buf_init(&sim->trust->token, JOIN_TOKEN_TEXT_LEN_MAX);
     credentials_init(&sim->trust->stolen);
     sim_dates_before_bootstrap(sim);
@@ -87,7 +87,7 @@ void sim_trust_drop_token(struct sim *sim)
 void sim_trust_look(struct sim *sim)
 {
     int leader = sim_leader(sim);
-    if (sim->config.sealed && sim->trust->token.len == 0 && sim->trust->asked == NULL &&
+    if (sim->config.sealed && sim->trust->token.len == 0 && sim->trust->asked == nullptr &&
         leader >= 0) {
         invite(&sim->nodes[leader]);
     }
@@ -110,7 +110,7 @@ static void note_members(struct sim *sim, const struct sim_node *leader)
 static void invite(struct sim_node *node)
 {
     struct invitation *invitation = calloc(1, sizeof *invitation);
-    CHECK(invitation != NULL);
+    CHECK(invitation != nullptr);
     invitation->sim = node->sim;
     invitation->node = node;
     buf_init(&invitation->token, JOIN_TOKEN_TEXT_LEN_MAX);
@@ -151,7 +151,7 @@ static void on_invited(struct dispatch_call *call, const struct proto_reply *rep
     if (reply->status == STATUS_OK) {
         buf_append(&trust->token, invitation->token.base, invitation->token.len);
     }
-    trust->asked = NULL;
+    trust->asked = nullptr;
     dispatch_delivered(node->dispatch, call, true, sim_local_ns(node));
     forget(invitation);
 }
@@ -170,7 +170,7 @@ void sim_trust_doubt(struct sim_node *newcomer)
     struct certificate_why why;
     const struct join_token *own = seeds_token(newcomer->self->seeds);
     bool same = join_token_read(buf_slice(&sim->trust->token), &latest, &why) == STATUS_OK &&
-                own != NULL && memcmp(latest.secret, own->secret, sizeof latest.secret) == 0;
+                own != nullptr && memcmp(latest.secret, own->secret, sizeof latest.secret) == 0;
     if (same) {
         buf_clear(&sim->trust->token); /* the next look has another one made */
     }
@@ -196,7 +196,7 @@ static bool is_invited(const struct sim_node *node, const struct sim_node *leade
 void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
 {
     struct sim *sim = node->sim;
-    if (sim_leader(sim) != (int)by->idx || node->self == NULL) {
+    if (sim_leader(sim) != (int)by->idx || node->self == nullptr) {
         return;
     }
     const struct credentials *own = keyring_credentials(node->self->keyring);
@@ -220,10 +220,10 @@ void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
 void sim_trust_died(struct sim_node *node)
 {
     struct sim_trust *trust = node->sim->trust;
-    if (trust->asked != NULL && trust->asked->node == node) {
+    if (trust->asked != nullptr && trust->asked->node == node) {
         dispatch_abandon(node->dispatch, &trust->asked->call, sim_local_ns(node));
         forget(trust->asked);
-        trust->asked = NULL;
+        trust->asked = nullptr;
     }
 }
 
@@ -233,7 +233,7 @@ bool sim_trust_rotate(struct sim_node *node)
 {
     struct sim *sim = node->sim;
     bool authority = rng_chance(&sim->rng, 500);
-    if (!sim->config.sealed || node->replica == NULL || node->paused || node->stopped) {
+    if (!sim->config.sealed || node->replica == nullptr || node->paused || node->stopped) {
         return false;
     }
     if (authority) {
@@ -262,7 +262,7 @@ static void check_step(struct sim *sim, const struct sim_node *leader)
     bool stepped = own && version > trust->version && version - trust->version <= STEPS_MAX;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         const struct sim_node *node = &sim->nodes[i];
-        bool member = leader->peer_ids[i] == node->node_id && node->self != NULL &&
+        bool member = leader->peer_ids[i] == node->node_id && node->self != nullptr &&
                       node->link[leader->idx] == leader->link[i] &&
                       roster_is_member(leader->self->roster, node->node_id);
         unsigned link = member ? leader->link[i] : 0;
@@ -293,7 +293,7 @@ void sim_trust_sleep(struct sim *sim)
     uint64_t left_s = sim->config.sealed ? UINT64_MAX : 0;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         const struct cluster *node = sim->nodes[i].self;
-        left_s = min_u64(left_s, node == NULL ? 0 : keyring_certificate_left_s(node->keyring));
+        left_s = min_u64(left_s, node == nullptr ? 0 : keyring_certificate_left_s(node->keyring));
     }
     if (left_s > 2 * DAY_S) {
         sim->asleep_s += rng_below(&sim->rng, left_s - DAY_S);
@@ -316,7 +316,7 @@ bool sim_trust_settled(struct sim *sim)
 
 static bool is_settled(const struct sim_node *node, const struct sim_node *leader)
 {
-    if (node->self == NULL || leader->self == NULL) {
+    if (node->self == nullptr || leader->self == nullptr) {
         return false;
     }
     const struct credentials *own = keyring_credentials(node->self->keyring);
@@ -410,7 +410,7 @@ static void expect(struct sim_node *node, const struct credentials *papers, bool
     memcpy(options.cluster_id, node->identity.id, CLUSTER_ID_LEN);
     struct certificate_why why = {""};
     struct tls *stranger = tls_create(&options, &why);
-    if (stranger == NULL || sim_tls_admits(node, stranger) != admitted) {
+    if (stranger == nullptr || sim_tls_admits(node, stranger) != admitted) {
         sim_fail(node->sim, "X6: node %u %s a certificate: %s", node->idx,
                  admitted ? "refuses a member by" : "believes", why.text);
     }

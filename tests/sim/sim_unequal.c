@@ -70,7 +70,7 @@ void sim_unequal_create(struct sim *sim)
 
 void sim_unequal_begin(struct sim *sim)
 {
-    if (sim->unequal == NULL) {
+    if (sim->unequal == nullptr) {
         return;
     }
     sim->unequal->is_slow = true;
@@ -81,19 +81,19 @@ void sim_unequal_begin(struct sim *sim)
 
 void sim_unequal_end(struct sim *sim)
 {
-    if (sim->unequal != NULL) {
+    if (sim->unequal != nullptr) {
         sim->unequal->is_slow = false;
     }
 }
 
 bool sim_unequal_is_slow(const struct sim *sim)
 {
-    return sim->unequal != NULL && sim->unequal->is_slow;
+    return sim->unequal != nullptr && sim->unequal->is_slow;
 }
 
 void sim_unequal_adjust_replica(const struct sim_node *node, struct replica_config *config)
 {
-    if (node->sim->unequal == NULL) {
+    if (node->sim->unequal == nullptr) {
         return;
     }
     const struct traits *traits = &node->sim->unequal->nodes[node->idx];
@@ -106,7 +106,7 @@ void sim_unequal_adjust_replica(const struct sim_node *node, struct replica_conf
 
 void sim_unequal_adjust_disk(const struct sim_node *node, struct fake_disk_timing *timing)
 {
-    timing->has_pool = node->sim->unequal != NULL;
+    timing->has_pool = node->sim->unequal != nullptr;
     if (!sim_unequal_is_slow(node->sim)) {
         return;
     }
@@ -143,14 +143,14 @@ uint64_t sim_unequal_delay_ns(struct sim *sim, unsigned from, unsigned to, bool 
 
 bool sim_unequal_has_delays(const struct sim *sim)
 {
-    return sim->unequal != NULL &&
+    return sim->unequal != nullptr &&
            (sim->unequal->is_slow || sim->clock.now_ns < sim->unequal->delayed_until_ns);
 }
 
 unsigned sim_unequal_timeout_factor(const struct sim *sim)
 {
     uint64_t longest_ms = TIMEOUTS_ELECTION_MS_DEFAULT;
-    for (unsigned idx = 0; sim->unequal != NULL && idx < sim->config.nodes; idx++) {
+    for (unsigned idx = 0; sim->unequal != nullptr && idx < sim->config.nodes; idx++) {
         longest_ms = max_u64(longest_ms, sim->unequal->nodes[idx].election_ms);
     }
     return (unsigned)(longest_ms / TIMEOUTS_ELECTION_MS_DEFAULT);
@@ -159,7 +159,7 @@ unsigned sim_unequal_timeout_factor(const struct sim *sim)
 unsigned sim_unequal_fault_factor(const struct sim *sim, unsigned kind)
 {
     static const unsigned factors[] = {0, 0, 0, 1, 1, 6};
-    if (sim->unequal == NULL) {
+    if (sim->unequal == nullptr) {
         return 1;
     }
     uint64_t hash = hash64(sim->unequal->factors_seed, &kind, sizeof kind);
@@ -184,7 +184,7 @@ void sim_unequal_on_send(struct sim_node *from, uint64_t peer_id, bool bulk, str
 void sim_unequal_on_log(struct sim_node *node, const char *event, const char *text)
 {
     struct sim *sim = node->sim;
-    if (sim->unequal != NULL && sim->config.accidents == NULL && event != NULL &&
+    if (sim->unequal != nullptr && sim->config.accidents == nullptr && event != nullptr &&
         strcmp(event, "log_went_back") == 0) {
         sim_fail(sim, "node %u reports lost entries, but none were lost: %s", node->idx, text);
     }

@@ -32,7 +32,7 @@ static bool is_refusal(enum outcome_kind kind)
 void sim_waits_create(struct sim *sim)
 {
     sim->waits = calloc(sim->client_count + 1, sizeof *sim->waits);
-    CHECK(sim->waits != NULL);
+    CHECK(sim->waits != nullptr);
 }
 
 void sim_waits_destroy(struct sim *sim)
@@ -57,7 +57,7 @@ void sim_waits_ask(struct sim *sim, unsigned client, const struct sim_node *node
 
 void sim_waits_end(struct sim *sim, unsigned client)
 {
-    sim->waits[client].node = NULL;
+    sim->waits[client].node = nullptr;
 }
 
 void sim_waits_answered(struct sim *sim, unsigned client, const struct proto_reply *reply,
@@ -65,7 +65,7 @@ void sim_waits_answered(struct sim *sim, unsigned client, const struct proto_rep
 {
     struct sim_wait wait = sim->waits[client];
     sim_waits_end(sim, client);
-    if (wait.node == NULL || reply->status != STATUS_OK) {
+    if (wait.node == nullptr || reply->status != STATUS_OK) {
         return;
     }
     uint64_t took_ns = sim->clock.now_ns - wait.called_ns;
@@ -91,11 +91,11 @@ static void check_refused(struct sim *sim, unsigned client, const struct sim_wai
                  (unsigned long long)((now_ns - wait->called_ns) / SIM_MS));
     }
     const struct sim_past *last = sim_check_last(sim, wait->key);
-    if (last != NULL && sim_reads_own_table(wait->node) &&
+    if (last != nullptr && sim_reads_own_table(wait->node) &&
         fsm_index(replica_fsm(wait->node->replica)) < last->index) {
         return; /* its node has not heard of that: sim_report.behind_ms */
     }
-    if (wait->plain && last != NULL && !last->held && !last->unseen &&
+    if (wait->plain && last != nullptr && !last->held && !last->unseen &&
         now_ns - max_u64(last->at_ns, wait->called_ns) > FREE_NS &&
         wait->called_ns > sim->disturbed_ns + CALM_NS) {
         sim_fail(sim, "client %u waits for k%u in vain, which is free for %llu ms", client,

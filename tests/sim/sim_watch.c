@@ -91,7 +91,7 @@ void sim_watch_create(struct sim *sim)
 {
     sim->watcher_count = sim->config.watchers ? WATCHERS_OF_NODE * sim->config.nodes : 0;
     sim->watchers = calloc(sim->watcher_count + 1, sizeof *sim->watchers);
-    CHECK(sim->watchers != NULL);
+    CHECK(sim->watchers != nullptr);
     for (unsigned i = 0; i < sim->watcher_count; i++) {
         struct sim_watcher *watcher = &sim->watchers[i];
         watcher->sim = sim;
@@ -99,7 +99,7 @@ void sim_watch_create(struct sim *sim)
         watcher->prefix = i % WATCHERS_OF_NODE == 0 ? "" : PREFIX;
         watcher->lazy = rng_chance(&sim->rng, LAZY_PER_MILLE);
         watcher->table = calloc(sim->config.keys, sizeof *watcher->table);
-        CHECK(watcher->table != NULL);
+        CHECK(watcher->table != nullptr);
     }
 }
 
@@ -142,7 +142,7 @@ bool sim_watch_at_rest(const struct sim *sim)
     for (unsigned i = 0; i < sim->watcher_count; i++) {
         struct sim_watcher *watcher = &sim->watchers[i];
         if (!watcher->on || watcher->broken || !watcher->listed || !watcher->placed ||
-            due(watcher) != NULL) {
+            due(watcher) != nullptr) {
             return false;
         }
     }
@@ -156,11 +156,11 @@ void sim_watch_end(struct sim *sim)
         for (unsigned key = 0; key < sim->config.keys; key++) {
             const struct seen *seen = &watcher->table[key];
             const struct sim_past *last = sim_check_last(sim, key);
-            bool held = last != NULL && last->held;
+            bool held = last != nullptr && last->held;
             bool same =
                 held == seen->held &&
                 (!held || (last->token == seen->token && strcmp(last->owner, seen->owner) == 0));
-            if (fits(watcher, key) && (last == NULL || !last->unseen) && !same) {
+            if (fits(watcher, key) && (last == nullptr || !last->unseen) && !same) {
                 sim_fail(sim, "watcher %u believes that k%u has %s, the log says %s", i, key,
                          seen->held ? seen->owner : "nobody", held ? last->owner : "nobody");
             }
@@ -250,7 +250,7 @@ static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *
     watcher->incarnation = watcher->node->incarnation;
     watcher->snapshots = snapshots_of(watcher->node);
     const struct sim_past *left = due(watcher);
-    if (left != NULL && left->index < watcher->position.index) {
+    if (left != nullptr && left->index < watcher->position.index) {
         sim_fail(sim, "a watcher of node %u may go on at %llu, and was not told of k%u at %llu",
                  watcher->node->idx, (unsigned long long)watcher->position.index, left->key,
                  (unsigned long long)left->index);
@@ -318,7 +318,7 @@ static void place(struct sim_watcher *watcher, uint64_t index)
     while (watcher->next > 0 && sim_check_past(watcher->sim, watcher->next - 1)->index >= index) {
         watcher->next--;
     }
-    while ((past = sim_check_past(watcher->sim, watcher->next)) != NULL && past->index < index) {
+    while ((past = sim_check_past(watcher->sim, watcher->next)) != nullptr && past->index < index) {
         watcher->next++;
     }
 }
@@ -327,7 +327,7 @@ static void place(struct sim_watcher *watcher, uint64_t index)
 static const struct sim_past *due(struct sim_watcher *watcher)
 {
     const struct sim_past *past = sim_check_past(watcher->sim, watcher->next);
-    while (past != NULL && (past->unseen || !fits(watcher, past->key))) {
+    while (past != nullptr && (past->unseen || !fits(watcher, past->key))) {
         past = sim_check_past(watcher->sim, ++watcher->next);
     }
     return past;
@@ -351,13 +351,14 @@ static void hear(struct sim_watcher *watcher, const struct change *change)
     unsigned key = sim_key_of(change->key);
     CHECK(key < sim->config.keys);
     const struct sim_past *past = due(watcher);
-    bool told = past != NULL && past->key == key && past->index == change->position.index &&
+    bool told = past != nullptr && past->key == key && past->index == change->position.index &&
                 past->place == change->position.place && past->kind == change->kind &&
                 past->token == change->token && slice_equal(change->owner, slice_text(past->owner));
     if (!told && !is_unseen(watcher, change->position.index)) {
         sim_fail(sim, "a watcher of node %u is told of k%u at %llu, and has to hear of k%u at %llu",
                  watcher->node->idx, key, (unsigned long long)change->position.index,
-                 past == NULL ? 0 : past->key, past == NULL ? 0 : (unsigned long long)past->index);
+                 past == nullptr ? 0 : past->key,
+                 past == nullptr ? 0 : (unsigned long long)past->index);
     }
     watcher->next += told ? 1 : 0;
     watcher->told++;

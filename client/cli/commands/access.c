@@ -28,7 +28,8 @@ enum exit_code command_access_grant(struct cli *cli)
 {
     const struct options *options = &cli->options;
     if (options->arg_count != 3) {
-        return usage_error(cli, "name a principal, a role and a namespace; quote a * in it", NULL);
+        return usage_error(cli, "name a principal, a role and a namespace; quote a * in it",
+                           nullptr);
     }
     const struct tenure_access_call call = {
         .action = "grant",
@@ -37,14 +38,14 @@ enum exit_code command_access_grant(struct cli *cli)
         .ns = options->args[2],
         .owner_prefix = options->owner_prefix,
     };
-    return change(cli, &call, NULL);
+    return change(cli, &call, nullptr);
 }
 
 enum exit_code command_access_revoke(struct cli *cli)
 {
     const struct options *options = &cli->options;
     if (options->arg_count != 2) {
-        return usage_error(cli, "name a principal and the namespace of its rule", NULL);
+        return usage_error(cli, "name a principal and the namespace of its rule", nullptr);
     }
     const struct tenure_access_call call = {
         .action = "revoke", .principal = options->args[0], .ns = options->args[1]};
@@ -64,7 +65,7 @@ enum exit_code command_access_unbind(struct cli *cli)
 enum exit_code command_access_remove(struct cli *cli)
 {
     if (cli->options.arg_count != 1) {
-        return usage_error(cli, "name one principal", NULL);
+        return usage_error(cli, "name one principal", nullptr);
     }
     const struct tenure_access_call call = {.action = "remove", .principal = cli->options.args[0]};
     return change(cli, &call, "there is no such principal");
@@ -73,12 +74,13 @@ enum exit_code command_access_remove(struct cli *cli)
 enum exit_code command_access_token(struct cli *cli)
 {
     const struct options *options = &cli->options;
-    if (options->revoke != NULL && options->arg_count == 0) {
+    if (options->revoke != nullptr && options->arg_count == 0) {
         const struct tenure_access_call call = {.action = "revoke_token", .value = options->revoke};
         return change(cli, &call, "there is no such token");
     }
-    if (options->revoke != NULL || options->arg_count < 1 || options->arg_count > 2) {
-        return usage_error(cli, "name a principal and perhaps a file, or only --revoke ID", NULL);
+    if (options->revoke != nullptr || options->arg_count < 1 || options->arg_count > 2) {
+        return usage_error(cli, "name a principal and perhaps a file, or only --revoke ID",
+                           nullptr);
     }
     return make_token(cli, options->arg_count == 2 ? options->args[1] : "-");
 }
@@ -86,21 +88,21 @@ enum exit_code command_access_token(struct cli *cli)
 enum exit_code command_access_mode(struct cli *cli)
 {
     if (cli->options.arg_count != 1) {
-        return usage_error(cli, "name a mode: off, audit or enforce", NULL);
+        return usage_error(cli, "name a mode: off, audit or enforce", nullptr);
     }
     const struct tenure_access_call call = {.action = "mode", .value = cli->options.args[0]};
-    return change(cli, &call, NULL);
+    return change(cli, &call, nullptr);
 }
 
 enum exit_code command_access_quota(struct cli *cli)
 {
     const struct options *options = &cli->options;
-    if (options->arg_count != 1 || (options->leases != NULL) == options->remove) {
-        return usage_error(cli, "name one namespace, and either --leases N or --remove", NULL);
+    if (options->arg_count != 1 || (options->leases != nullptr) == options->remove) {
+        return usage_error(cli, "name one namespace, and either --leases N or --remove", nullptr);
     }
     const struct tenure_access_call call = {
         .action = "quota", .ns = options->args[0], .value = options->leases};
-    return change(cli, &call, options->remove ? "there is no such quota" : NULL);
+    return change(cli, &call, options->remove ? "there is no such quota" : nullptr);
 }
 
 enum exit_code command_access_show(struct cli *cli)
@@ -118,7 +120,7 @@ enum exit_code command_access_whoami(struct cli *cli)
 static enum exit_code change(struct cli *cli, const struct tenure_access_call *call,
                              const char *if_absent)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (tenure_access_change(cli->client, call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
@@ -126,13 +128,13 @@ static enum exit_code change(struct cli *cli, const struct tenure_access_call *c
     bool changed = reply_number(reply, "count") > 0;
     if (cli->options.json) {
         show_fields(cli, reply);
-    } else if (changed || if_absent == NULL) {
+    } else if (changed || if_absent == nullptr) {
         printf("%s version=%" PRIu64 "\n", changed ? "changed" : "unchanged",
                reply_number(reply, "version"));
     }
     tenure_reply_free(reply);
-    if (!changed && if_absent != NULL) {
-        complain(if_absent, NULL);
+    if (!changed && if_absent != nullptr) {
+        complain(if_absent, nullptr);
         return EXIT_CODE_REFUSED;
     }
     return EXIT_CODE_DONE;
@@ -141,16 +143,16 @@ static enum exit_code change(struct cli *cli, const struct tenure_access_call *c
 static enum exit_code change_binding(struct cli *cli, bool binds)
 {
     const struct options *options = &cli->options;
-    if (options->arg_count != 1 || (options->uid != NULL) == (options->gid != NULL)) {
-        return usage_error(cli, "name one principal, and either --uid N or --gid N", NULL);
+    if (options->arg_count != 1 || (options->uid != nullptr) == (options->gid != nullptr)) {
+        return usage_error(cli, "name one principal, and either --uid N or --gid N", nullptr);
     }
     const struct tenure_access_call call = {
-        .action = options->uid != NULL ? (binds ? "bind_uid" : "unbind_uid")
-                                       : (binds ? "bind_gid" : "unbind_gid"),
+        .action = options->uid != nullptr ? (binds ? "bind_uid" : "unbind_uid")
+                                          : (binds ? "bind_gid" : "unbind_gid"),
         .principal = options->args[0],
-        .value = options->uid != NULL ? options->uid : options->gid,
+        .value = options->uid != nullptr ? options->uid : options->gid,
     };
-    return change(cli, &call, binds ? NULL : "there is no such binding");
+    return change(cli, &call, binds ? nullptr : "there is no such binding");
 }
 
 /* The file is opened first, so that a bad path costs no token. A token that cannot be saved is
@@ -158,19 +160,19 @@ static enum exit_code change_binding(struct cli *cli, bool binds)
 static enum exit_code make_token(struct cli *cli, const char *path)
 {
     bool prints = names_standard_output(path);
-    struct output_file *file = prints && cli->options.json ? NULL : output_file_open(path);
-    if (file == NULL && !(prints && cli->options.json)) {
+    struct output_file *file = prints && cli->options.json ? nullptr : output_file_open(path);
+    if (file == nullptr && !(prints && cli->options.json)) {
         return refuse_file(cli, path, "");
     }
     struct tenure_access_call call = {.principal = cli->options.args[0]};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     enum exit_code code = EXIT_CODE_DONE;
     if (tenure_access_token(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         code = report_failure(cli, &failure);
     } else if (!save_token(cli, file, reply)) {
         int error = errno;
-        struct tenure_reply *revoked = NULL;
+        struct tenure_reply *revoked = nullptr;
         call = (struct tenure_access_call){.action = "revoke_token",
                                            .value = reply_text(reply, "token_id")};
         bool is_gone =
@@ -183,14 +185,14 @@ static enum exit_code make_token(struct cli *cli, const char *path)
                 reply_text(reply, "token_id"));
     }
     if (code == EXIT_CODE_UNKNOWN) {
-        complain("if `tenure access show` lists a new token, revoke it", NULL);
+        complain("if `tenure access show` lists a new token, revoke it", nullptr);
     }
     struct stat about;
     if (code == EXIT_CODE_DONE && prints && fstat(STDOUT_FILENO, &about) == 0 &&
         S_ISREG(about.st_mode) && (about.st_mode & S_IROTH) != 0) {
-        complain("every user may read that file; name it as an argument to get mode 0600", NULL);
+        complain("every user may read that file; name it as an argument to get mode 0600", nullptr);
     }
-    if (file != NULL) {
+    if (file != nullptr) {
         output_file_close(file);
     }
     tenure_reply_free(reply);
@@ -202,7 +204,7 @@ static bool save_token(const struct cli *cli, struct output_file *file,
                        const struct tenure_reply *reply)
 {
     const char *text = reply_text(reply, "token_file");
-    if (file != NULL &&
+    if (file != nullptr &&
         !(output_file_write(file, text, strlen(text)) && output_file_commit(file))) {
         return false;
     }
@@ -210,12 +212,12 @@ static bool save_token(const struct cli *cli, struct output_file *file,
         json_t *object = json_object();
         json_set(object, "version", json_number(reply_number(reply, "version")));
         json_set(object, "token_id", json_text(reply_text(reply, "token_id")));
-        if (file == NULL) {
+        if (file == nullptr) {
             json_set(object, "token_file", json_text(text));
         }
         json_print(object);
     }
-    return file != NULL || (fflush(stdout) == 0 && !ferror(stdout));
+    return file != nullptr || (fflush(stdout) == 0 && !ferror(stdout));
 }
 
 static enum exit_code refuse_file(const struct cli *cli, const char *path, const char *rest)
@@ -230,13 +232,13 @@ static enum exit_code refuse_file(const struct cli *cli, const char *path, const
 static enum exit_code show(struct cli *cli, access_verb verb)
 {
     static const char *const headings[] = {"KIND",         "PRINCIPAL", "NAMESPACE", "VALUE",
-                                           "OWNER PREFIX", "LAST USED", NULL};
-    struct tenure_reply *reply = NULL;
+                                           "OWNER PREFIX", "LAST USED", nullptr};
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
-    if (verb(cli->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (verb(cli->client, nullptr, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     if (cli->options.json) {
@@ -246,23 +248,23 @@ static enum exit_code show(struct cli *cli, access_verb verb)
     }
     static const char *const names[] = {"kind",  "principal",    "namespace",
                                         "value", "owner_prefix", "last_used"};
-    struct table *table = screen_is_used(cli) ? table_create(headings) : NULL;
+    struct table *table = screen_is_used(cli) ? table_create(headings) : nullptr;
     /* A line in a pipe has no last use, because scripts count on its words. */
-    size_t count = sizeof names / sizeof names[0] - (table == NULL ? 1 : 0);
+    size_t count = sizeof names / sizeof names[0] - (table == nullptr ? 1 : 0);
     for (size_t i = 0; i < reply_row_count(reply); i++) {
         struct tenure_reply row = reply_row(reply, i);
         for (size_t column = 0; column < count; column++) {
             const char *text = reply_text(&row, names[column]);
-            if (table != NULL && text[0] == '\0') {
+            if (table != nullptr && text[0] == '\0') {
                 table_add_words(table, "");
-            } else if (table != NULL) {
+            } else if (table != nullptr) {
                 table_add(table, COLOUR_NONE, text);
             } else if (text[0] != '\0') {
                 fputs(column > 0 ? " " : "", stdout);
                 print_name(stdout, text);
             }
         }
-        fputs(table == NULL ? "\n" : "", stdout);
+        fputs(table == nullptr ? "\n" : "", stdout);
     }
     table_destroy(table);
     tenure_reply_free(reply);

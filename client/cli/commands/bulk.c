@@ -19,7 +19,7 @@ enum exit_code command_renew_all(struct cli *cli)
         .set_version = options->set_version,
     };
     const struct tenure_permit_call ask = {.call = call};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
@@ -30,14 +30,14 @@ enum exit_code command_renew_all(struct cli *cli)
     if (error != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    json_t *departures = options->json ? json_array() : NULL;
-    if (departures == NULL) {
+    json_t *departures = options->json ? json_array() : nullptr;
+    if (departures == nullptr) {
         printf("renewed=%llu set_version=%llu%s\n", (unsigned long long)reply->count,
                (unsigned long long)reply->set_version, reply->list_again ? " list_again=yes" : "");
     }
     for (size_t i = 0; i < reply->departure_count; i++) {
         const struct tenure_departure *departure = &reply->departures[i];
-        if (departures != NULL) {
+        if (departures != nullptr) {
             json_array_append_new(departures, json_of_departure(departure));
         } else {
             fputs("left ", stdout);
@@ -46,7 +46,7 @@ enum exit_code command_renew_all(struct cli *cli)
                    tenure_reason_name(departure->reason));
         }
     }
-    if (departures != NULL) {
+    if (departures != nullptr) {
         json_t *object = json_object();
         json_set(object, "owner", json_text(tenure_client_owner(cli->client)));
         json_set(object, "count", json_number(reply->count));
@@ -63,7 +63,7 @@ enum exit_code command_renew_all(struct cli *cli)
 enum exit_code command_release_all(struct cli *cli)
 {
     const struct tenure_permit_call ask = {0};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
@@ -77,7 +77,7 @@ enum exit_code command_release_all(struct cli *cli)
 enum exit_code command_purge(struct cli *cli)
 {
     const struct tenure_permit_call ask = {0};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
@@ -98,9 +98,9 @@ enum exit_code command_purge(struct cli *cli)
  * the user to confirm the purge. */
 static enum exit_code preview_purge(const struct cli *cli)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
-    if (tenure_count(cli->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (tenure_count(cli->client, nullptr, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     if (cli->options.dry_run) {
@@ -109,7 +109,7 @@ static enum exit_code preview_purge(const struct cli *cli)
     char question[256];
     (void)snprintf(question, sizeof question,
                    "End every lease and teardown marker in the namespace %s (%llu now)?",
-                   cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT,
+                   cli->options.ns != nullptr ? cli->options.ns : TENURE_NAMESPACE_DEFAULT,
                    (unsigned long long)reply->count);
     tenure_reply_free(reply);
     return screen_confirm(question) ? EXIT_CODE_DONE : EXIT_CODE_REFUSED;
@@ -127,7 +127,7 @@ static enum exit_code show_count(const struct cli *cli, const char *label,
     } else if (screen_is_used(cli)) {
         printf("%s %llu lease%s in the namespace ", cli->options.dry_run ? "Would end" : "Ended",
                (unsigned long long)reply->count, reply->count == 1 ? "" : "s");
-        print_text(stdout, cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT);
+        print_text(stdout, cli->options.ns != nullptr ? cli->options.ns : TENURE_NAMESPACE_DEFAULT);
         puts(".");
     } else {
         printf("%s=%llu\n", label, (unsigned long long)reply->count);

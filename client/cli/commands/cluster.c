@@ -47,20 +47,20 @@ enum exit_code command_cluster_init(struct cli *cli)
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
-    if ((options->ca_cert == NULL) != (options->ca_key == NULL)) {
-        return usage_error(cli, "give both --ca-cert and --ca-key, or neither", NULL);
+    if ((options->ca_cert == nullptr) != (options->ca_key == nullptr)) {
+        return usage_error(cli, "give both --ca-cert and --ca-key, or neither", nullptr);
     }
-    char *cert = options->ca_cert == NULL ? NULL : read_text(options->ca_cert);
-    char *key = cert == NULL ? NULL : read_text(options->ca_key);
+    char *cert = options->ca_cert == nullptr ? nullptr : read_text(options->ca_cert);
+    char *key = cert == nullptr ? nullptr : read_text(options->ca_key);
     call.ca_cert = cert;
     call.ca_key = key;
     enum exit_code code = EXIT_CODE_USAGE; /* for an unreadable file, already reported */
-    if (options->ca_cert != NULL && key == NULL) {
+    if (options->ca_cert != nullptr && key == nullptr) {
         free(cert);
         return code;
     }
     code = init_cluster(cli, &call);
-    if (key != NULL) {
+    if (key != nullptr) {
         explicit_bzero(key, strlen(key));
     }
     free(cert);
@@ -70,16 +70,16 @@ enum exit_code command_cluster_init(struct cli *cli)
 
 static enum exit_code init_cluster(const struct cli *cli, const struct tenure_cluster_call *call)
 {
-    struct tenure_reply *before = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *before = nullptr;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if ((screen_is_used(cli) &&
-         tenure_status(cli->client, NULL, &before, &failure) != TENURE_ERROR_NONE) ||
+         tenure_status(cli->client, nullptr, &before, &failure) != TENURE_ERROR_NONE) ||
         tenure_cluster_init(cli->client, call, &reply, &failure) != TENURE_ERROR_NONE) {
         tenure_reply_free(before);
         return report_failure(cli, &failure);
     }
-    if (before == NULL) {
+    if (before == nullptr) {
         show_fields(cli, reply);
     } else {
         const char *name = reply_text(before, "name");
@@ -101,8 +101,9 @@ static enum exit_code init_cluster(const struct cli *cli, const struct tenure_cl
 
 static void print_next_after_init(const struct cli *cli)
 {
-    struct tenure_reply *status = NULL;
-    if (cli->options.json || tenure_status(cli->client, NULL, &status, NULL) != TENURE_ERROR_NONE) {
+    struct tenure_reply *status = nullptr;
+    if (cli->options.json ||
+        tenure_status(cli->client, nullptr, &status, nullptr) != TENURE_ERROR_NONE) {
         return;
     }
     uint64_t wanted = reply_number(status, "voters_designed");
@@ -135,18 +136,18 @@ static char *read_text(const char *path)
     if (file == stdin && isatty(STDIN_FILENO)) {
         wait_notice_print("PEM text; Ctrl-D ends it");
     }
-    size_t len = text == NULL || file == NULL ? 0 : fread(text, 1, PEM_LEN_MAX + 1, file);
-    const char *why = file == NULL || ferror(file) != 0 ? strerror(errno)
-                      : len == 0                        ? "is empty"
-                      : len > PEM_LEN_MAX               ? "is longer than 8192 bytes"
-                                                        : NULL;
-    if (file != NULL && file != stdin) {
+    size_t len = text == nullptr || file == nullptr ? 0 : fread(text, 1, PEM_LEN_MAX + 1, file);
+    const char *why = file == nullptr || ferror(file) != 0 ? strerror(errno)
+                      : len == 0                           ? "is empty"
+                      : len > PEM_LEN_MAX                  ? "is longer than 8192 bytes"
+                                                           : nullptr;
+    if (file != nullptr && file != stdin) {
         (void)fclose(file);
     }
-    if (why != NULL) {
+    if (why != nullptr) {
         complain(path, why);
         free(text);
-        text = NULL;
+        text = nullptr;
     }
     return text;
 }
@@ -194,10 +195,10 @@ static enum exit_code reconfigure(struct cli *cli, cluster_call *ask, size_t ids
         .force = options->force,
         .dry_run = options->dry_run,
     };
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (options->arg_count < ids_min) {
-        return usage_error(cli, "name a member by its name or id", NULL);
+        return usage_error(cli, "name a member by its name or id", nullptr);
     }
     if (options->arg_count > ids_max) {
         return usage_error(cli, "unexpected argument", options->args[ids_max]);
@@ -209,19 +210,19 @@ static enum exit_code reconfigure(struct cli *cli, cluster_call *ask, size_t ids
         return code;
     }
     /* Read first, since a removed member has no name any more. */
-    struct tenure_reply *members = NULL;
+    struct tenure_reply *members = nullptr;
     if (screen_is_used(cli) &&
-        tenure_members(cli->client, NULL, &members, &failure) != TENURE_ERROR_NONE) {
+        tenure_members(cli->client, nullptr, &members, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     char text[sizeof failure.message];
     if (ask(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        if (members != NULL) {
+        if (members != nullptr) {
             put_names(members, failure.message, text, sizeof text);
             memcpy(failure.message, text, strlen(text) + 1);
         }
         code = report_failure(cli, &failure);
-    } else if (members != NULL) {
+    } else if (members != nullptr) {
         put_names(members, reply_text(reply, "text"), text, sizeof text);
         print_text(stdout, text);
         fputc('\n', stdout);
@@ -240,9 +241,9 @@ static void put_names(const struct tenure_reply *members, const char *text, char
     out[0] = '\0';
     while (*text != '\0' && used < len) {
         size_t word_len = max_u64(strspn(text, "0123456789abcdef"), 1);
-        const char *name = word_len == ID_LEN ? name_of(members, text) : NULL;
-        int added = name != NULL ? snprintf(out + used, len - used, "%s", name)
-                                 : snprintf(out + used, len - used, "%.*s", (int)word_len, text);
+        const char *name = word_len == ID_LEN ? name_of(members, text) : nullptr;
+        int added = name != nullptr ? snprintf(out + used, len - used, "%s", name)
+                                    : snprintf(out + used, len - used, "%.*s", (int)word_len, text);
         used += (size_t)added;
         text += word_len;
     }
@@ -261,7 +262,7 @@ static const char *name_of(const struct tenure_reply *members, const char *id)
         struct tenure_reply row = reply_row(members, i);
         count += strcmp(reply_text(&row, "name"), name) == 0 ? 1 : 0;
     }
-    return name[0] != '\0' && count == 1 ? name : NULL;
+    return name[0] != '\0' && count == 1 ? name : nullptr;
 }
 
 void show_rows(const struct cli *cli, const char *name, const struct tenure_reply *reply)
@@ -330,7 +331,7 @@ static void show_table(const struct tenure_reply *reply)
 
 static void print_cell(FILE *out, const struct tenure_field *field)
 {
-    if (field->text != NULL) {
+    if (field->text != nullptr) {
         print_name(out, field->text);
     } else {
         print_field_value(out, field);
@@ -340,10 +341,10 @@ static void print_cell(FILE *out, const struct tenure_field *field)
 /* Returns the printed length of a field in bytes, including quotes and escapes. */
 static size_t width_of(const struct tenure_field *field)
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t len = 0;
     FILE *memory = open_memstream(&text, &len);
-    if (memory != NULL) {
+    if (memory != nullptr) {
         print_cell(memory, field);
         (void)fclose(memory);
     }

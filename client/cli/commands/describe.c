@@ -44,19 +44,21 @@ static void show_queue(const struct tenure_reply *row, uint64_t waiting, struct 
 enum exit_code command_describe(struct cli *cli)
 {
     const struct options *options = &cli->options;
-    if (options->arg_count > (options->prefix == NULL ? 1 : 0)) {
-        return usage_error(cli, "expected one key, or --prefix, or neither", NULL);
+    if (options->arg_count > (options->prefix == nullptr ? 1 : 0)) {
+        return usage_error(cli, "expected one key, or --prefix, or neither", nullptr);
     }
     struct tenure_failure failure;
-    json_t *why = NULL;
-    if ((options->why || screen_is_used(cli)) && (why = why_fetch(cli, NULL, &failure)) == NULL) {
+    json_t *why = nullptr;
+    if ((options->why || screen_is_used(cli)) &&
+        (why = why_fetch(cli, nullptr, &failure)) == nullptr) {
         return report_failure(cli, &failure);
     }
-    const char *key = options->arg_count == 1 ? options->args[0] : NULL;
+    const char *key = options->arg_count == 1 ? options->args[0] : nullptr;
     bool was_free = false;
-    enum exit_code code = key != NULL ? describe_key(cli, why, &was_free) : list_queues(cli, why);
-    if (code == EXIT_CODE_DONE && why != NULL && !options->json) {
-        fputs(key != NULL ? "\n" : "", stdout);
+    enum exit_code code =
+        key != nullptr ? describe_key(cli, why, &was_free) : list_queues(cli, why);
+    if (code == EXIT_CODE_DONE && why != nullptr && !options->json) {
+        fputs(key != nullptr ? "\n" : "", stdout);
         why_print(cli, why, key);
         const char *shown = why_print_redis(cli, why, key);
         if (was_free) {
@@ -70,11 +72,11 @@ enum exit_code command_describe(struct cli *cli)
 enum exit_code command_withdraw(struct cli *cli)
 {
     if (cli->options.arg_count != 1) {
-        return usage_error(cli, "expected one key", NULL);
+        return usage_error(cli, "expected one key", nullptr);
     }
     const struct tenure_item item = {.key = cli->options.args[0]};
     const struct tenure_permit_call ask = {.call = {.items = &item, .item_count = 1}};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (call_interruptibly(cli, tenure_withdraw, ask, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
@@ -91,7 +93,7 @@ static enum exit_code describe_key(const struct cli *cli, json_t *why, bool *out
     const struct tenure_item item = {.key = cli->options.args[0]};
     struct tenure_call call = {.stale = cli->options.stale, .items = &item, .item_count = 1};
     struct listing listing = {.key = item.key, .why = why};
-    struct tenure_description *page = NULL;
+    struct tenure_description *page = nullptr;
     struct tenure_failure failure;
     enum tenure_error error = TENURE_ERROR_NONE;
     do {
@@ -100,7 +102,7 @@ static enum exit_code describe_key(const struct cli *cli, json_t *why, bool *out
         if (error != TENURE_ERROR_NONE) {
             break;
         }
-        if (previous == NULL) {
+        if (previous == nullptr) {
             *out_is_free = is_free(page);
             show_head(cli, page, &listing);
         } else {
@@ -109,31 +111,31 @@ static enum exit_code describe_key(const struct cli *cli, json_t *why, bool *out
         show_holders(cli, page, &listing);
         for (size_t i = 0; i < page->waiter_count; i++) {
             show_share(&listing, &page->waiters[i], true, page->reply.clock_ms);
-            if (listing.table != NULL) {
+            if (listing.table != nullptr) {
                 table_end_row(listing.table);
             }
         }
         call.after = page->resume;
-    } while (call.after != NULL && !ferror(stdout));
+    } while (call.after != nullptr && !ferror(stdout));
     table_destroy(listing.table);
-    if (error == TENURE_ERROR_NONE && listing.object != NULL) {
+    if (error == TENURE_ERROR_NONE && listing.object != nullptr) {
         (void)json_object_update(listing.object, why);
         json_set_position(listing.object, &page->reply);
         json_print(json_incref(listing.object));
     }
     json_decref(listing.object);
-    tenure_reply_free(page != NULL ? &page->reply : NULL);
+    tenure_reply_free(page != nullptr ? &page->reply : nullptr);
     return error == TENURE_ERROR_NONE ? EXIT_CODE_DONE : report_failure(cli, &failure);
 }
 
 static bool is_free(const struct tenure_description *page)
 {
-    return page->reply.leases[0].owner == NULL && page->holding == 0;
+    return page->reply.leases[0].owner == nullptr && page->holding == 0;
 }
 
 static const char *own_namespace(const struct cli *cli)
 {
-    return cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT;
+    return cli->options.ns != nullptr ? cli->options.ns : TENURE_NAMESPACE_DEFAULT;
 }
 
 /* Names the other namespaces in which `key` is held, except `shown`, which may be NULL. The walk
@@ -148,12 +150,12 @@ static void show_other_namespaces(const struct cli *cli, const char *key, const 
             break;
         }
         if (strcmp(walk.name, own_namespace(cli)) == 0 ||
-            (shown != NULL && strcmp(walk.name, shown) == 0)) {
+            (shown != nullptr && strcmp(walk.name, shown) == 0)) {
             continue;
         }
         const struct tenure_call call = {
             .ns = walk.name, .stale = cli->options.stale, .items = &item, .item_count = 1};
-        struct tenure_description *page = NULL;
+        struct tenure_description *page = nullptr;
         struct tenure_failure failure;
         if (tenure_describe(cli->client, &call, &page, &failure) != TENURE_ERROR_NONE) {
             (void)report_failure(cli, &failure);
@@ -175,20 +177,20 @@ static void show_head(const struct cli *cli, const struct tenure_description *pa
 {
     static const char *const headings[] = {"KEY",        "STATE",        "OWNER", "WEIGHT",
                                            "LIMIT",      "TOKEN/TICKET", "FOR",   "EXPIRES",
-                                           "BLOCKED AT", "META",         NULL};
+                                           "BLOCKED AT", "META",         nullptr};
     struct tenure_lease lease = page->reply.leases[0];
     lease.key = cli->options.args[0];
     if (cli->options.json) {
         listing->object = json_of_head(&lease, page);
         return;
     }
-    bool for_person = listing->why != NULL;
+    bool for_person = listing->why != nullptr;
     if (for_person) {
         print_key(stdout, lease.key);
         if (page->holding > 0) {
             printf(": %s in use, %" PRIu64 " holding", amount_text(page->used, "all").text,
                    page->holding);
-        } else if (lease.owner != NULL) {
+        } else if (lease.owner != nullptr) {
             fputs(": held", stdout);
         } else {
             fputs(": free in namespace ", stdout);
@@ -199,13 +201,13 @@ static void show_head(const struct cli *cli, const struct tenure_description *pa
                why_is_partial(listing->why) ? "known to wait, maybe more" : "waiting");
     } else {
         print_lease(&lease);
-        if (lease.owner != NULL) {
+        if (lease.owner != nullptr) {
             printf(" held_ms=%" PRIu64, sub_or_zero_u64(page->reply.clock_ms, lease.since_ms));
         }
         printf(" used=%s holding=%" PRIu64 " waiting=%" PRIu64 "\n",
                amount_text(page->used, "all").text, page->holding, page->waiting);
     }
-    if (for_person && lease.owner != NULL) {
+    if (for_person && lease.owner != nullptr) {
         show_lease_table(&lease, page->reply.clock_ms);
     }
     for (size_t i = 0; i < page->permit_count; i++) {
@@ -256,15 +258,16 @@ static void show_holders(const struct cli *cli, const struct tenure_description 
     for (; call.item_count < min_u64(page->holder_count, PAGE_MAX); call.item_count++) {
         items[call.item_count].key = page->holders[call.item_count].key;
     }
-    struct tenure_reply *reply = NULL;
-    if (listing->table != NULL && call.item_count > 0) {
-        (void)tenure_owner(cli->client, &call, &reply, NULL);
+    struct tenure_reply *reply = nullptr;
+    if (listing->table != nullptr && call.item_count > 0) {
+        (void)tenure_owner(cli->client, &call, &reply, nullptr);
     }
     for (size_t i = 0; i < page->holder_count; i++) {
         show_share(listing, &page->holders[i], false, page->reply.clock_ms);
-        const struct tenure_lease *lease =
-            reply != NULL && i < reply->lease_count ? &reply->leases[i] : &(struct tenure_lease){0};
-        if (listing->table != NULL) {
+        const struct tenure_lease *lease = reply != nullptr && i < reply->lease_count
+                                               ? &reply->leases[i]
+                                               : &(struct tenure_lease){0};
+        if (listing->table != nullptr) {
             table_add_bytes(listing->table, lease->meta, lease->meta_len);
         }
     }
@@ -280,10 +283,10 @@ static void show_share(const struct listing *listing, const struct tenure_share 
     struct amount_text limit = amount_text(share->limit, "none");
     struct amount_text number;
     (void)snprintf(number.text, sizeof number.text, "%" PRIu64, share->number);
-    if (listing->object != NULL) {
+    if (listing->object != nullptr) {
         json_array_append_new(json_object_get(listing->object, waits ? "waiters" : "holders"),
                               json_of_share(share, waits));
-    } else if (listing->table != NULL) {
+    } else if (listing->table != nullptr) {
         table_add(listing->table, COLOUR_NONE, share->key);
         table_add(listing->table, waits ? COLOUR_YELLOW : COLOUR_GREEN, state);
         table_add(listing->table, COLOUR_NONE, share->owner);
@@ -293,7 +296,7 @@ static void show_share(const struct listing *listing, const struct tenure_share 
         table_add(listing->table, COLOUR_NONE, duration_rough(for_ms).text);
         table_add(listing->table, COLOUR_NONE, duration_rough(share->ms_left).text);
         bool elsewhere =
-            share->blocked_key != NULL && strcmp(share->blocked_key, listing->key) != 0;
+            share->blocked_key != nullptr && strcmp(share->blocked_key, listing->key) != 0;
         table_add(listing->table, COLOUR_NONE, elsewhere ? share->blocked_key : "");
     } else {
         print_key(stdout, share->key);
@@ -304,7 +307,7 @@ static void show_share(const struct listing *listing, const struct tenure_share 
         printf(" %s_ms=%" PRIu64 " ms_left=%" PRIu64 " owner=", waits ? "waited" : "held", for_ms,
                share->ms_left);
         print_name(stdout, share->owner);
-        if (share->blocked_key != NULL) {
+        if (share->blocked_key != nullptr) {
             fputs(" blocked=", stdout);
             print_name(stdout, share->blocked_key);
         }
@@ -320,7 +323,7 @@ static json_t *json_of_share(const struct tenure_share *share, bool waits)
     json_set(object, waits ? "ticket" : "token", json_number(share->number));
     if (!waits) {
         json_set(object, "state", json_text(tenure_state_name(share->state)));
-    } else if (share->blocked_key != NULL) {
+    } else if (share->blocked_key != nullptr) {
         json_set(object, "blocked_key", json_text(share->blocked_key));
     }
     json_set_weight(object, share->weight);
@@ -345,15 +348,16 @@ static void json_set_weight(json_t *object, uint64_t weight)
 
 static enum exit_code list_queues(const struct cli *cli, json_t *why)
 {
-    static const char *const headings[] = {"KEY", "WAITING", "USED", "LIMIT", "HOLDERS", NULL};
-    struct table *table = why != NULL && !cli->options.json ? table_create_fitted(headings) : NULL;
-    json_t *unlisted = count_contenders(table != NULL ? why : NULL);
-    json_t *array = cli->options.json ? json_array() : NULL;
+    static const char *const headings[] = {"KEY", "WAITING", "USED", "LIMIT", "HOLDERS", nullptr};
+    struct table *table =
+        why != nullptr && !cli->options.json ? table_create_fitted(headings) : nullptr;
+    json_t *unlisted = count_contenders(table != nullptr ? why : nullptr);
+    json_t *array = cli->options.json ? json_array() : nullptr;
     struct tenure_call call = {.stale = cli->options.stale, .prefix = cli->options.prefix};
     char after[KEY_LEN_MAX + 1];
     bool is_empty = json_object_size(unlisted) == 0 && !why_is_partial(why);
     for (bool more = true; more;) {
-        struct tenure_reply *page = NULL;
+        struct tenure_reply *page = nullptr;
         struct tenure_failure failure;
         if (tenure_queues(cli->client, &call, &page, &failure) != TENURE_ERROR_NONE) {
             table_destroy(table);
@@ -378,18 +382,18 @@ static enum exit_code list_queues(const struct cli *cli, json_t *why)
         more = page->more && reply_row_count(page) > 0 && !ferror(stdout);
         tenure_reply_free(page);
     }
-    for (void *at = json_object_iter(unlisted); at != NULL;
+    for (void *at = json_object_iter(unlisted); at != nullptr;
          at = json_object_iter_next(unlisted, at)) {
         table_add(table, COLOUR_NONE, json_object_iter_key(at));
         table_add_number(table, (uint64_t)json_integer_value(json_object_iter_value(at)));
         table_end_row(table);
     }
     json_decref(unlisted);
-    if (table != NULL && is_empty) {
+    if (table != nullptr && is_empty) {
         complain("no matching key has permits or waiters in the namespace", own_namespace(cli));
     }
     table_destroy(table);
-    if (array != NULL) {
+    if (array != nullptr) {
         json_t *object = json_object();
         json_set(object, "queues", array);
         (void)json_object_update(object, why);
@@ -417,7 +421,7 @@ static void show_queue(const struct tenure_reply *row, uint64_t waiting, struct 
 {
     struct amount_text used = amount_text(reply_number(row, "used"), "all");
     struct amount_text limit = amount_text(reply_number(row, "limit"), "none");
-    if (table != NULL) {
+    if (table != nullptr) {
         table_add(table, COLOUR_NONE, reply_text(row, "key"));
         table_add_number(table, waiting);
         table_add_words(table, used.text);
@@ -425,7 +429,7 @@ static void show_queue(const struct tenure_reply *row, uint64_t waiting, struct 
         /* `holders` counts permits, and so not the lease that locks the key itself. */
         bool is_locked = reply_number(row, "used") >= TENURE_WHOLE_KEY;
         table_add_number(table, is_locked ? 1 : reply_number(row, "holders"));
-    } else if (array != NULL) {
+    } else if (array != nullptr) {
         json_t *object = json_object();
         for (size_t i = 0; i < row->field_count; i++) {
             json_set(object, row->fields[i].name, json_of_field(&row->fields[i]));

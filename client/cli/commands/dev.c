@@ -136,7 +136,7 @@ static void print_export(const char *socket);
 enum exit_code command_cluster_dev(struct cli *cli)
 {
     const struct options *options = &cli->options;
-    const char *dir = options->dir == NULL ? DIR_DEFAULT : options->dir;
+    const char *dir = options->dir == nullptr ? DIR_DEFAULT : options->dir;
     uint64_t count = 0;
     if (options->stop) {
         if (options->arg_count > 0) {
@@ -146,26 +146,26 @@ enum exit_code command_cluster_dev(struct cli *cli)
                count > NODES_MAX) {
         return usage_error(cli, "the number of nodes must be a whole number in 1..15, got",
                            options->arg_count > 0 ? options->args[0] : "nothing");
-    } else if (options->remote != NULL && options->no_tls) {
-        return usage_error(cli, "--remote needs the cluster's certificate; drop --no-tls", NULL);
-    } else if (options->remote != NULL && !dev_ip_is_local(options->remote)) {
+    } else if (options->remote != nullptr && options->no_tls) {
+        return usage_error(cli, "--remote needs the cluster's certificate; drop --no-tls", nullptr);
+    } else if (options->remote != nullptr && !dev_ip_is_local(options->remote)) {
         return usage_error(cli, "--remote must be an IPv4 address of this machine, got",
                            options->remote);
     }
     struct dev *dev = calloc(1, sizeof *dev);
-    if (dev == NULL) {
-        complain("out of memory", NULL);
+    if (dev == nullptr) {
+        complain("out of memory", nullptr);
         return EXIT_CODE_INTERNAL;
     }
     dev->count = (unsigned)count;
     dev->no_tls = options->no_tls;
     dev->redis = options->redis;
-    dev->api = options->api || options->remote != NULL;
+    dev->api = options->api || options->remote != nullptr;
     dev->remote = options->remote;
     enum exit_code code = EXIT_CODE_USAGE;
     if (dev_open(dev, dir, !options->stop)) {
         code = options->stop ? stop(cli, dev) : start(cli, dev);
-    } else if (options->stop && options->dir == NULL) {
+    } else if (options->stop && options->dir == nullptr) {
         hint(HINT_DIR);
     }
     for (unsigned i = 0; i < NODES_MAX; i++) {
@@ -191,9 +191,9 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
     if (!node_start(dev, first) || !node_await(dev, first)) {
         return EXIT_CODE_UNAVAILABLE;
     }
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
-    if (tenure_cluster_init(first->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (tenure_cluster_init(first->client, nullptr, &reply, &failure) != TENURE_ERROR_NONE) {
         show_log(first);
         return report_failure(cli, &failure);
     }
@@ -219,7 +219,7 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
     for (unsigned i = 1; i < dev->count; i++) {
         (void)unlink(dev->nodes[i].token_file);
     }
-    if (dev->remote != NULL) {
+    if (dev->remote != nullptr) {
         code = dev_token_make(cli, first->client, dev->client_token, dev->until_ns);
     }
     if (access(dev->client_token, F_OK) == 0) {
@@ -242,7 +242,7 @@ static bool make_password(struct dev *dev)
         return false;
     }
     const char *why = dev_password_read(dev->password_file, dev->password);
-    if (why != NULL) {
+    if (why != nullptr) {
         complain(dev->password_file, why);
         return false;
     }
@@ -309,7 +309,7 @@ static enum exit_code invite(struct cli *cli, struct dev *dev)
     if (call.uses == 0 || dev->no_tls) {
         return EXIT_CODE_DONE;
     }
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     enum tenure_error error;
     while ((error = tenure_cluster_invite(dev->nodes[0].client, &call, &reply, &failure)) ==
@@ -330,7 +330,7 @@ static enum exit_code write_tokens(const struct dev *dev, const struct tenure_re
 {
     for (size_t at = 0; at < reply->field_count; at++) {
         const struct tenure_field *field = &reply->fields[at];
-        bool token = strcmp(field->name, "join_token") == 0 && field->text != NULL;
+        bool token = strcmp(field->name, "join_token") == 0 && field->text != nullptr;
         for (unsigned i = 1; token && i < dev->count; i++) {
             const struct dev_node *node = &dev->nodes[i];
             if (node->joins && !write_line(node->token_file, field->text)) {
@@ -380,7 +380,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
     } else {
         printf("stopped %u node%s\n", stopped, stopped == 1 ? "" : "s");
     }
-    if (stopped == 0 && cli->options.dir == NULL) {
+    if (stopped == 0 && cli->options.dir == nullptr) {
         hint(HINT_DIR);
     }
     return EXIT_CODE_DONE;
@@ -388,7 +388,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
 
 static bool dev_open(struct dev *dev, const char *dir, bool create)
 {
-    if ((create && !make_directories(dir)) || realpath(dir, dev->dir) == NULL) {
+    if ((create && !make_directories(dir)) || realpath(dir, dev->dir) == nullptr) {
         complain(dir, strerror(errno));
         return false;
     }
@@ -447,12 +447,12 @@ static void hide_from_git(const char *directory, const char *pattern, const char
 static bool is_ignored(const char *gitignore, const char *name)
 {
     FILE *file = fopen(gitignore, "re");
-    if (file == NULL) {
+    if (file == nullptr) {
         return false;
     }
     bool ignored = false;
     char line[PATH_MAX];
-    while (fgets(line, sizeof line, file) != NULL) {
+    while (fgets(line, sizeof line, file) != nullptr) {
         line[strcspn(line, "\r\n")] = '\0';
         const char *pattern = line[0] == '!' ? line + 1 : line;
         pattern += strncmp(pattern, "**/", 3) == 0 ? 3 : strspn(pattern, "/");
@@ -545,7 +545,7 @@ bool find_program(char *out)
     if (len > 0) {
         own[len] = '\0';
         char *name = strrchr(own, '/');
-        if (name != NULL) {
+        if (name != nullptr) {
             *name = '\0';
             if (path_of(out, own, "tenured") && access(out, X_OK) == 0) {
                 return true;
@@ -571,7 +571,7 @@ static bool node_start(struct dev *dev, struct dev_node *node)
     if (dev->redis) {
         choose_port(node->redis_file, LOOPBACK, 0, node->redis);
     }
-    if (dev->remote != NULL) {
+    if (dev->remote != nullptr) {
         choose_port(node->api_file, dev->remote, REMOTE_PORT + node->number - 1, node->api);
     } else if (dev->api) {
         choose_port(node->api_file, LOOPBACK, 0, node->api);
@@ -619,12 +619,12 @@ __attribute__((noreturn)) static void node_run(const struct dev *dev, const stru
         dup2(log, STDERR_FILENO) < 0) {
         _exit(127);
     }
-    const char *how = !node->joins ? NULL : dev->no_tls ? "--join" : "--join-file";
+    const char *how = !node->joins ? nullptr : dev->no_tls ? "--join" : "--join-file";
     execlp(dev->program, "tenured", "--data", node->data, "--socket", node->socket, "--listen",
            node->address, "--http", node->http, "--redis", node->redis, "--api", node->api,
            "--http-password-file", dev->password_file, "--redis-password-file",
            dev->redis ? dev->password_file : "", dev->no_tls ? "--no-tls" : "--tls", how,
-           dev->no_tls ? dev->nodes[0].address : node->token_file, NULL);
+           dev->no_tls ? dev->nodes[0].address : node->token_file, nullptr);
     fprintf(stderr, "cannot run %s: %s\n", dev->program, strerror(errno));
     _exit(127);
 }
@@ -662,7 +662,7 @@ static bool node_await(struct dev *dev, struct dev_node *node)
         complain("the node runs without a network port; use --stop first", node->directory);
         return false;
     }
-    if (dev->remote != NULL && !dev_address_is_on(node->api, dev->remote)) {
+    if (dev->remote != nullptr && !dev_address_is_on(node->api, dev->remote)) {
         complain("the node's network port has another address; use --stop first", node->api);
         return false;
     }
@@ -717,14 +717,14 @@ static bool cluster_await(struct dev *dev)
 
 static unsigned voters_of(struct dev *dev)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     unsigned voters = 0;
-    if (tenure_members(dev->nodes[0].client, &poll_call, &reply, NULL) != TENURE_ERROR_NONE) {
+    if (tenure_members(dev->nodes[0].client, &poll_call, &reply, nullptr) != TENURE_ERROR_NONE) {
         return 0;
     }
     for (size_t i = 0; i < reply->field_count; i++) {
         const struct tenure_field *field = &reply->fields[i];
-        if (strcmp(field->name, "role") == 0 && field->text != NULL &&
+        if (strcmp(field->name, "role") == 0 && field->text != nullptr &&
             strcmp(field->text, "voter") == 0) {
             voters++;
         }
@@ -737,16 +737,17 @@ static unsigned voters_of(struct dev *dev)
  * the call fails or the field is missing or empty. */
 static bool status_field(struct dev_node *node, const char *name, char *out_text)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     bool found = false;
-    if (tenure_status(node->client, &poll_call, &reply, NULL) != TENURE_ERROR_NONE) {
+    if (tenure_status(node->client, &poll_call, &reply, nullptr) != TENURE_ERROR_NONE) {
         return false;
     }
     for (size_t i = 0; i < reply->field_count && !found; i++) {
         const struct tenure_field *field = &reply->fields[i];
         if (strcmp(field->name, name) == 0) {
             const char *flag = field->number != 0 ? "yes" : "no";
-            (void)snprintf(out_text, TEXT_LEN_MAX, "%s", field->text != NULL ? field->text : flag);
+            (void)snprintf(out_text, TEXT_LEN_MAX, "%s",
+                           field->text != nullptr ? field->text : flag);
             found = out_text[0] != '\0';
         }
     }
@@ -784,9 +785,9 @@ static size_t arguments_of(pid_t pid, char *out, size_t size)
 {
     char path[64];
     (void)snprintf(path, sizeof path, "/proc/%ld/cmdline", (long)pid);
-    FILE *file = pid == 0 ? NULL : fopen(path, "re");
+    FILE *file = pid == 0 ? nullptr : fopen(path, "re");
     size_t len = 0;
-    if (file != NULL) {
+    if (file != nullptr) {
         len = fread(out, 1, size - 1, file);
         (void)fclose(file);
     }
@@ -813,10 +814,10 @@ static void end_await(const struct dev_node *node)
 static bool read_line(const char *path, char *out, size_t size)
 {
     FILE *file = fopen(path, "re");
-    if (file == NULL) {
+    if (file == nullptr) {
         return false;
     }
-    bool there = fgets(out, (int)size, file) != NULL;
+    bool there = fgets(out, (int)size, file) != nullptr;
     (void)fclose(file);
     if (there) {
         out[strcspn(out, "\n")] = '\0';
@@ -827,8 +828,8 @@ static bool read_line(const char *path, char *out, size_t size)
 static bool write_line(const char *path, const char *line)
 {
     FILE *file = fopen(path, "we");
-    bool written = file != NULL && fprintf(file, "%s\n", line) > 0;
-    if (file != NULL && fclose(file) != 0) {
+    bool written = file != nullptr && fprintf(file, "%s\n", line) > 0;
+    if (file != nullptr && fclose(file) != 0) {
         written = false;
     }
     if (!written) {
@@ -842,7 +843,7 @@ static void show_log(const struct dev_node *node)
 {
     char tail[2048];
     FILE *file = fopen(node->log, "re");
-    if (file == NULL) {
+    if (file == nullptr) {
         return;
     }
     /* In a shorter file the seek fails, and reading starts at the beginning. */
@@ -862,18 +863,18 @@ static void show_log(const struct dev_node *node)
 
 static void step_wait(void)
 {
-    (void)poll(NULL, 0, STEP_MS);
+    (void)poll(nullptr, 0, STEP_MS);
 }
 
 /* Prints the nodes. The URLs go to standard error, since programs expect one line of output for
  * each node. */
 static void show(const struct cli *cli, const struct dev *dev)
 {
-    json_t *nodes = cli->options.json ? json_array() : NULL;
+    json_t *nodes = cli->options.json ? json_array() : nullptr;
     char url[URL_LEN_MAX];
     for (unsigned i = 0; i < dev->count; i++) {
         const struct dev_node *node = &dev->nodes[i];
-        if (nodes == NULL) {
+        if (nodes == nullptr) {
             printf("node %u: socket ", node->number);
             print_text(stdout, node->socket);
             fputs(" address ", stdout);
@@ -896,7 +897,7 @@ static void show(const struct cli *cli, const struct dev *dev)
         }
         json_array_append_new(nodes, object);
     }
-    if (nodes != NULL) {
+    if (nodes != nullptr) {
         json_t *object = json_object();
         json_set(object, "nodes", nodes);
         json_print(object);
@@ -907,14 +908,14 @@ static void show(const struct cli *cli, const struct dev *dev)
         print_text(stderr, url);
         fputc('\n', stderr);
     }
-    if (nodes == NULL && dev->redis) {
+    if (nodes == nullptr && dev->redis) {
         (void)fflush(stdout);
         redis_url(dev, &dev->nodes[0], url);
         fputs("Redis locks: ", stderr);
         print_text(stderr, url);
         fputc('\n', stderr);
     }
-    if (nodes == NULL && dev->api) {
+    if (nodes == nullptr && dev->api) {
         show_network_ports(dev);
     }
     if (screen_is_used(cli)) {
@@ -936,7 +937,7 @@ static void redis_url(const struct dev *dev, const struct dev_node *node, char *
 static void show_network_ports(const struct dev *dev)
 {
     (void)fflush(stdout);
-    if (dev->remote != NULL) {
+    if (dev->remote != nullptr) {
         fputs("On another host, copy the secret ", stderr);
         print_text(stderr, dev->client_token);
         fputs(" and run:\n  export TENURE_SOCKET='tenure://", stderr);
@@ -947,7 +948,7 @@ static void show_network_ports(const struct dev *dev)
         fputs(i == 0 ? "" : ",", stderr);
         print_text(stderr, dev->nodes[i].api);
     }
-    fputs(dev->remote != NULL ? "?token_file=" CLIENT_TOKEN "'\n" : "\n", stderr);
+    fputs(dev->remote != nullptr ? "?token_file=" CLIENT_TOKEN "'\n" : "\n", stderr);
 }
 
 /* Prints a line that sets TENURE_SOCKET, quoted so that it can be pasted into a shell whatever the

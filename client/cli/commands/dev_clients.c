@@ -58,7 +58,7 @@ static enum tenure_error token_request(struct tenure_client *client,
     grant.action = "grant";
     grant.value = "take";
     grant.ns = "*";
-    struct tenure_reply *granted = NULL;
+    struct tenure_reply *granted = nullptr;
     enum tenure_error error = tenure_access_change(client, &grant, &granted, out_failure);
     tenure_reply_free(granted);
     return error != TENURE_ERROR_NONE ? error
@@ -72,16 +72,16 @@ enum exit_code dev_token_make(struct cli *cli, struct tenure_client *client, con
         return EXIT_CODE_DONE;
     }
     struct output_file *file = output_file_open(path);
-    if (file == NULL) {
+    if (file == nullptr) {
         complain(path, strerror(errno));
         return EXIT_CODE_INTERNAL;
     }
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     enum tenure_error error;
     while ((error = token_request(client, &reply, &failure)) == TENURE_ERROR_UNAVAILABLE &&
            tenure_now_ns() < until_ns) {
-        (void)poll(NULL, 0, RETRY_MS);
+        (void)poll(nullptr, 0, RETRY_MS);
     }
     enum exit_code code = EXIT_CODE_DONE;
     if (error != TENURE_ERROR_NONE) {

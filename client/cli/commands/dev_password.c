@@ -22,7 +22,7 @@ static void percent_encode(struct slice text, char *out)
 const char *dev_password_read(const char *path, char out_encoded[DEV_PASSWORD_SIZE])
 {
     FILE *file = fopen(path, "re");
-    if (file == NULL) {
+    if (file == nullptr) {
         return strerror(errno);
     }
     uint8_t bytes[FILE_LEN_MAX];
@@ -36,5 +36,5 @@ const char *dev_password_read(const char *path, char out_encoded[DEV_PASSWORD_SI
         percent_encode(secret.value, out_encoded);
     }
     config_secret_deinit(&secret);
-    return fits ? NULL : "holds no password of 1 to 512 bytes; remove it to get a new one";
+    return fits ? nullptr : "holds no password of 1 to 512 bytes; remove it to get a new one";
 }

@@ -17,7 +17,7 @@ static void on_finding_json(void *ctx, const struct finding *finding);
 enum exit_code command_doctor(struct cli *cli)
 {
     struct tenure_call call = {0};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
@@ -53,12 +53,12 @@ enum exit_code command_doctor(struct cli *cli)
 
 unsigned doctor_problem_count(const struct tenure_reply *status)
 {
-    return findings_examine(status, NULL, NULL);
+    return findings_examine(status, nullptr, nullptr);
 }
 
 void doctor_warn_of_addresses(const struct tenure_reply *status)
 {
-    (void)findings_examine(status, on_finding_of_address, NULL);
+    (void)findings_examine(status, on_finding_of_address, nullptr);
 }
 
 static void on_finding_of_address(void *ctx, const struct finding *finding)
@@ -85,7 +85,7 @@ static void on_finding_text(void *ctx, const struct finding *finding)
                  finding->problem ? "problem" : "note");
     putchar(' ');
     print_text(stdout, finding->name);
-    if (shown != NULL) {
+    if (shown != nullptr) {
         printf(" (%s: ", shown->name);
         print_field_value(stdout, shown);
         fputc(')', stdout);
@@ -110,7 +110,7 @@ static void on_finding_json(void *ctx, const struct finding *finding)
     json_set(object, "problem", json_boolean(finding->problem));
     json_set(object, "what", json_text(finding->what));
     json_set(object, "advice", json_text(finding->advice));
-    if (finding->shown != NULL) {
+    if (finding->shown != nullptr) {
         json_set(object, finding->shown->name, json_of_field(finding->shown));
     }
     json_array_append_new(ctx, object);

@@ -11,7 +11,7 @@ enum exit_code command_leader(struct cli *cli)
     if (cli->options.arg_count != 1) {
         return usage_error(
             cli, "expected the key of one election; `tenure status` shows the cluster's leader",
-            NULL);
+            nullptr);
     }
     if (cli->options.follow) {
         return follow_leader(cli);
@@ -26,7 +26,7 @@ enum exit_code command_leader(struct cli *cli)
 static enum exit_code follow_leader(const struct cli *cli)
 {
     const struct tenure_watch_options wanted = {.key = cli->options.args[0]};
-    struct tenure_watch *watch = NULL;
+    struct tenure_watch *watch = nullptr;
     struct tenure_failure failure;
     if (tenure_watch_create(cli->client, &wanted, &watch, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
@@ -34,10 +34,10 @@ static enum exit_code follow_leader(const struct cli *cli)
     uint64_t token = TOKEN_UNSEEN;
     enum exit_code code = EXIT_CODE_DONE;
     while (code == EXIT_CODE_DONE && fflush(stdout) == 0) {
-        const struct tenure_change *change = NULL;
+        const struct tenure_change *change = nullptr;
         if (tenure_watch_next(watch, 0, &change, &failure) != TENURE_ERROR_NONE) {
             code = report_failure(cli, &failure);
-        } else if (change != NULL) {
+        } else if (change != nullptr) {
             code = show_leader(cli, &token);
         }
     }
@@ -50,7 +50,7 @@ static enum exit_code show_leader(const struct cli *cli, uint64_t *token)
 {
     const struct tenure_item item = {.key = cli->options.args[0]};
     const struct tenure_call call = {.items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (tenure_owner(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);

@@ -44,7 +44,7 @@ int main(int argc, char **argv)
         loss_watch_run();
     }
     if (closed && !runs_command(argc - 1, argv + 1)) {
-        complain("INTERNAL: standard output is closed", NULL);
+        complain("INTERNAL: standard output is closed", nullptr);
         return EXIT_CODE_INTERNAL;
     }
     reset_signals();
@@ -90,7 +90,7 @@ static void reset_signals(void)
         }
     }
     (void)sigemptyset(&signals);
-    (void)sigprocmask(SIG_SETMASK, &signals, NULL);
+    (void)sigprocmask(SIG_SETMASK, &signals, nullptr);
 }
 
 static void on_ending_signal(int number)
@@ -104,7 +104,7 @@ static int help(int argc, char **argv)
 {
     int words = 0;
     const struct cli_command *command = command_find(argc, argv, &words);
-    bool is_command = command != NULL && command->run != NULL;
+    bool is_command = command != nullptr && command->run != nullptr;
     if (argc == 1 && strcmp(argv[0], "--man") == 0) {
         help_print_man();
     } else if (argc == 1 && strcmp(argv[0], "--completion") == 0) {
@@ -135,7 +135,7 @@ static bool runs_command(int argc, char **argv)
     int leading = options_leading(argc, argv);
     int words = 0;
     const struct cli_command *command = command_find(argc - leading, argv + leading, &words);
-    return command != NULL && (command->groups & RUNS_PROGRAM) != 0;
+    return command != nullptr && (command->groups & RUNS_PROGRAM) != 0;
 }
 
 /* Finds and runs the command, and returns the exit code. As in other tools, options may precede the
@@ -145,14 +145,14 @@ static int dispatch(int argc, char **argv)
     int leading = options_leading(argc, argv);
     int words = 0;
     const struct cli_command *command = command_find(argc - leading, argv + leading, &words);
-    if (command == NULL || command->run == NULL) {
+    if (command == nullptr || command->run == nullptr) {
         int rest = leading + words;
-        const char *typed = rest < argc && argv[rest][0] != '-' ? argv[rest] : NULL;
-        if (typed == NULL && asks_for_help(argc, argv)) {
+        const char *typed = rest < argc && argv[rest][0] != '-' ? argv[rest] : nullptr;
+        if (typed == nullptr && asks_for_help(argc, argv)) {
             help_print(stdout, command);
             return EXIT_CODE_DONE;
         }
-        if (typed == NULL || !options_refuse_leading(leading, argv)) {
+        if (typed == nullptr || !options_refuse_leading(leading, argv)) {
             help_refuse(command, typed);
         }
         return EXIT_CODE_USAGE;
@@ -197,7 +197,7 @@ static enum exit_code run_with_client(const struct cli_command *command, struct 
         .owner = cli->options.owner,
         .deadline_ms = cli->options.deadline_ms,
     };
-    if (options.owner == NULL && variable != NULL && variable[0] != '\0') {
+    if (options.owner == nullptr && variable != nullptr && variable[0] != '\0') {
         options.owner = variable;
     }
     struct tenure_failure failure;
@@ -215,7 +215,7 @@ static enum exit_code run_with_client(const struct cli_command *command, struct 
     tenure_client_destroy(cli->client);
     /* Only a warning: scripts depend on the output and the exit code of such a call. */
     bool needs_owner = (command->groups & OPTION_GROUP_HOLDER) != 0 && !cli->options.reestablish;
-    if (needs_owner && options.owner == NULL && code <= EXIT_CODE_REFUSED) {
+    if (needs_owner && options.owner == nullptr && code <= EXIT_CODE_REFUSED) {
         fprintf(stderr,
                 "tenure: %s did nothing: no owner was given, so it ran as a new owner without "
                 "leases. Name the holder with --owner or TENURE_OWNER.\n",

@@ -13,12 +13,12 @@ static bool is_name_prefix(const char *word, const char *name);
 
 enum exit_code command_cluster_members(struct cli *cli)
 {
-    struct tenure_reply *members = NULL;
+    struct tenure_reply *members = nullptr;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
-    if (tenure_members(cli->client, NULL, &members, &failure) != TENURE_ERROR_NONE) {
+    if (tenure_members(cli->client, nullptr, &members, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     if (screen_is_used(cli)) {
@@ -36,11 +36,11 @@ enum exit_code members_resolve(const struct cli *cli, const char *word, uint64_t
         return EXIT_CODE_DONE;
     }
     if (word[0] == '\0') {
-        return usage_error(cli, "NODE is empty", NULL);
+        return usage_error(cli, "NODE is empty", nullptr);
     }
-    struct tenure_reply *members = NULL;
+    struct tenure_reply *members = nullptr;
     struct tenure_failure failure;
-    if (tenure_members(cli->client, NULL, &members, &failure) != TENURE_ERROR_NONE) {
+    if (tenure_members(cli->client, nullptr, &members, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     size_t idx = 0;
@@ -59,9 +59,9 @@ enum exit_code members_resolve(const struct cli *cli, const char *word, uint64_t
 
 enum exit_code members_confirm_leave(const struct cli *cli)
 {
-    struct tenure_reply *members = NULL;
+    struct tenure_reply *members = nullptr;
     struct tenure_failure failure;
-    if (tenure_members(cli->client, NULL, &members, &failure) != TENURE_ERROR_NONE) {
+    if (tenure_members(cli->client, nullptr, &members, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     size_t voters = 0;
@@ -88,10 +88,10 @@ enum exit_code members_confirm_leave(const struct cli *cli)
 static void print_members(const struct tenure_reply *members)
 {
     static const char *const headings[] = {
-        "NAME", "ID", "ADDRESS", "ROLE", "STATE", "FOR", "LAG", "VERSION", "NOTES", NULL,
+        "NAME", "ID", "ADDRESS", "ROLE", "STATE", "FOR", "LAG", "VERSION", "NOTES", nullptr,
     };
     if (reply_row_count(members) == 0) {
-        complain("no members: this node belongs to no cluster yet", NULL);
+        complain("no members: this node belongs to no cluster yet", nullptr);
     }
     struct table *table = table_create(headings);
     for (size_t i = 0; i < reply_row_count(members); i++) {
@@ -108,7 +108,7 @@ static void print_members(const struct tenure_reply *members)
         table_add(table, COLOUR_NONE,
                   duration_rough(reply_number(&row, "since_s") * MS_PER_S).text);
         const struct tenure_field *lag = reply_field(&row, "lag_entries");
-        if (lag != NULL && lag->text == NULL) {
+        if (lag != nullptr && lag->text == nullptr) {
             table_add_number(table, lag->number);
         } else {
             table_add(table, COLOUR_NONE, "");

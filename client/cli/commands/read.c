@@ -13,7 +13,7 @@
 /* Only a list of all namespaces has the first column. */
 static const char *const headings[] = {
     "NAMESPACE", "KEY",  "STATE", "OWNER",    "TOKEN", "EXPIRES",
-    "TTL",       "HELD", "META",  "IDENTITY", NULL,
+    "TTL",       "HELD", "META",  "IDENTITY", nullptr,
 };
 
 /* The progress of `list`. */
@@ -41,11 +41,11 @@ enum exit_code command_owner(struct cli *cli)
 {
     const struct options *options = &cli->options;
     if (options->arg_count == 0) {
-        return usage_error(cli, "name at least one key", NULL);
+        return usage_error(cli, "name at least one key", nullptr);
     }
     struct tenure_item *items = calloc(options->arg_count, sizeof *items);
-    if (items == NULL) {
-        complain("out of memory", NULL);
+    if (items == nullptr) {
+        complain("out of memory", nullptr);
         return EXIT_CODE_INTERNAL;
     }
     for (size_t i = 0; i < options->arg_count; i++) {
@@ -53,21 +53,21 @@ enum exit_code command_owner(struct cli *cli)
     }
     struct tenure_call call = {
         .stale = options->stale, .items = items, .item_count = options->arg_count};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     enum tenure_error error = tenure_owner(cli->client, &call, &reply, &failure);
     free(items);
     if (error != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
-    json_t *leases = options->json ? json_array() : NULL;
+    json_t *leases = options->json ? json_array() : nullptr;
     struct table *table = lease_table_if_terminal(cli);
     for (size_t i = 0; i < reply->lease_count && i < options->arg_count; i++) {
         struct tenure_lease lease = reply->leases[i];
         lease.key = options->args[i];
-        if (leases != NULL) {
+        if (leases != nullptr) {
             json_array_append_new(leases, json_of_lease(&lease));
-        } else if (table != NULL) {
+        } else if (table != nullptr) {
             add_lease_row(table, &lease, reply->clock_ms);
         } else {
             print_lease(&lease);
@@ -76,11 +76,11 @@ enum exit_code command_owner(struct cli *cli)
     }
     table_destroy(table);
     for (size_t i = 0; screen_is_used(cli) && i < min_u64(reply->lease_count, HINTS_MAX); i++) {
-        if (reply->leases[i].owner == NULL) {
+        if (reply->leases[i].owner == nullptr) {
             hint_at_sharers(cli, options->args[i]);
         }
     }
-    if (leases != NULL) {
+    if (leases != nullptr) {
         json_t *object = json_object();
         json_set(object, "leases", leases);
         json_set_position(object, reply);
@@ -111,7 +111,7 @@ enum exit_code command_list(struct cli *cli)
 enum exit_code command_count(struct cli *cli)
 {
     struct tenure_call call = {0};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (!filter_of(cli, &call)) {
         return EXIT_CODE_USAGE;
@@ -145,8 +145,8 @@ static void hint_at_sharers(const struct cli *cli, const char *key)
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {
         .stale = cli->options.stale, .limit = 1, .items = &item, .item_count = 1};
-    struct tenure_description *page = NULL;
-    if (tenure_describe(cli->client, &call, &page, NULL) == TENURE_ERROR_NONE) {
+    struct tenure_description *page = nullptr;
+    if (tenure_describe(cli->client, &call, &page, nullptr) == TENURE_ERROR_NONE) {
         if (page->holding > 0) {
             hint("The key is shared. `tenure describe %s` shows its holders.", key);
         }
@@ -161,7 +161,7 @@ static enum exit_code list_namespaces(struct listing *listing, struct tenure_cal
     struct namespace_walk walk = {0};
     enum exit_code code = EXIT_CODE_DONE;
     call.ns = walk.name;
-    if (call.after != NULL) {
+    if (call.after != nullptr) {
         size_t len = strcspn(call.after, "/");
         if (len == 0 || len > NAMESPACE_NAME_LEN_MAX || call.after[len] == '\0') {
             return usage_error(cli, "with --all-namespaces, --after must be NAMESPACE/KEY, got",
@@ -170,12 +170,12 @@ static enum exit_code list_namespaces(struct listing *listing, struct tenure_cal
         memcpy(walk.name, call.after, len);
         call.after += len + 1;
         code = list_pages(listing, call);
-        call.after = NULL;
+        call.after = nullptr;
     }
     while (code == EXIT_CODE_DONE && !listing->more && namespace_walk_next(cli, &walk)) {
         code = list_pages(listing, call);
     }
-    if (listing->last == NULL) {
+    if (listing->last == nullptr) {
         listing->last = walk.page;
     } else {
         tenure_reply_free(walk.page);
@@ -191,7 +191,7 @@ static enum exit_code list_pages(struct listing *listing, struct tenure_call cal
     bool is_full = options->has_limit && listing->count == options->limit;
     call.limit = is_full ? 1 : options->has_limit ? options->limit - listing->count : 0;
     for (;;) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         struct tenure_failure failure;
         if (tenure_list(listing->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
             return report_failure(listing->cli, &failure);
@@ -201,7 +201,7 @@ static enum exit_code list_pages(struct listing *listing, struct tenure_call cal
         for (size_t i = 0; i < reply->lease_count && !is_full; i++) {
             show_listed(listing, &reply->leases[i], reply->clock_ms);
         }
-        if (listing->table != NULL) {
+        if (listing->table != nullptr) {
             table_flush(listing->table);
         }
         listing->more = reply->more || (is_full && reply->lease_count > 0) || ferror(stdout);
@@ -216,7 +216,7 @@ static void show_listed(struct listing *listing, const struct tenure_lease *leas
                         uint64_t clock_ms)
 {
     const struct options *options = &listing->cli->options;
-    if (listing->table != NULL) {
+    if (listing->table != nullptr) {
         if (options->all_namespaces) {
             table_add(listing->table, COLOUR_NONE, lease->ns);
         }
@@ -246,14 +246,14 @@ static void end_listing(const struct listing *listing)
         json_set_position(position, listing->last);
         char *tail = json_dumps(position, JSON_ENSURE_ASCII);
         printf("%s], %s\n", listing->count == 0 ? JSON_LIST_HEAD : "",
-               tail == NULL ? "}" : tail + 1);
+               tail == nullptr ? "}" : tail + 1);
         free(tail);
         json_decref(position);
-    } else if (listing->table != NULL && listing->count == 0 && options->all_namespaces) {
-        complain("no matching leases in any namespace", NULL);
-    } else if (listing->table != NULL && listing->count == 0) {
+    } else if (listing->table != nullptr && listing->count == 0 && options->all_namespaces) {
+        complain("no matching leases in any namespace", nullptr);
+    } else if (listing->table != nullptr && listing->count == 0) {
         complain("no matching leases in the namespace",
-                 options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT);
+                 options->ns != nullptr ? options->ns : TENURE_NAMESPACE_DEFAULT);
     }
 }
 
@@ -264,7 +264,7 @@ static enum exit_code count_namespaces(const struct cli *cli, struct tenure_call
     uint64_t sum = 0;
     call.ns = walk.name;
     while (walk.code == EXIT_CODE_DONE && namespace_walk_next(cli, &walk)) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         struct tenure_failure failure;
         if (tenure_count(cli->client, &call, &reply, &failure) == TENURE_ERROR_NONE) {
             sum += reply->count;
@@ -285,7 +285,7 @@ static enum exit_code count_namespaces(const struct cli *cli, struct tenure_call
 static struct table *lease_table_if_terminal(const struct cli *cli)
 {
     return screen_is_used(cli) ? table_create_fitted(&headings[cli->options.all_namespaces ? 0 : 1])
-                               : NULL;
+                               : nullptr;
 }
 
 void show_lease_table(const struct tenure_lease *lease, uint64_t clock_ms)
@@ -298,7 +298,7 @@ void show_lease_table(const struct tenure_lease *lease, uint64_t clock_ms)
 static void add_lease_row(struct table *table, const struct tenure_lease *lease, uint64_t clock_ms)
 {
     table_add(table, COLOUR_NONE, lease->key);
-    if (lease->owner == NULL) {
+    if (lease->owner == nullptr) {
         table_add(table, COLOUR_NONE, "none");
         table_end_row(table);
         return;
@@ -322,7 +322,7 @@ static bool filter_of(const struct cli *cli, struct tenure_call *out_call)
                           options->args[0]);
         return false;
     }
-    if (options->state != NULL) {
+    if (options->state != nullptr) {
         if (strcmp(options->state, "own") == 0) {
             out_call->state = TENURE_STATE_OWN;
         } else if (strcmp(options->state, "del") == 0) {
@@ -341,7 +341,7 @@ static bool filter_of(const struct cli *cli, struct tenure_call *out_call)
 void print_lease(const struct tenure_lease *lease)
 {
     print_key(stdout, lease->key);
-    if (lease->owner == NULL) {
+    if (lease->owner == nullptr) {
         fputs(" none", stdout);
         return;
     }
@@ -356,7 +356,7 @@ void print_lease(const struct tenure_lease *lease)
 
 json_t *json_of_lease(const struct tenure_lease *lease)
 {
-    if (lease->owner == NULL) {
+    if (lease->owner == nullptr) {
         return json_null();
     }
     json_t *object = json_object();
@@ -375,7 +375,7 @@ json_t *json_of_lease(const struct tenure_lease *lease)
 
 static void show_bytes(const char *name, const void *bytes, size_t len)
 {
-    if (bytes != NULL) {
+    if (bytes != nullptr) {
         printf(" %s=", name);
         print_name_bytes(stdout, bytes, len);
     }

@@ -27,7 +27,7 @@ static bool sync_directory(const char *path);
 enum exit_code command_cluster_secret(struct cli *cli)
 {
     if (cli->options.arg_count != 1) {
-        return usage_error(cli, "name one file, or - for standard output", NULL);
+        return usage_error(cli, "name one file, or - for standard output", nullptr);
     }
     const char *path = cli->options.args[0];
     bool prints = strcmp(path, "-") == 0;

@@ -29,12 +29,12 @@ static enum exit_code read_setting(const struct cli *cli, const char *name, cons
 
 enum exit_code command_cluster_settings(struct cli *cli)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
-    if (tenure_cluster_settings(cli->client, NULL, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (tenure_cluster_settings(cli->client, nullptr, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     if (screen_is_used(cli)) {
@@ -51,11 +51,11 @@ enum exit_code command_cluster_set(struct cli *cli)
     const struct options *options = &cli->options;
     struct tenure_setting settings[SETTINGS_MAX];
     struct tenure_cluster_call call = {.settings = settings};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (options->arg_count == 0 || options->arg_count % 2 != 0 ||
         options->arg_count / 2 > SETTINGS_MAX) {
-        return usage_error(cli, "expected pairs of NAME and VALUE, such as `voters 5`", NULL);
+        return usage_error(cli, "expected pairs of NAME and VALUE, such as `voters 5`", nullptr);
     }
     for (size_t i = 0; i < options->arg_count; i += 2) {
         enum exit_code code = read_setting(cli, options->args[i], options->args[i + 1],
@@ -95,7 +95,7 @@ static void print_settings(const struct tenure_reply *reply)
         print_text(stdout, field->name);
         fputs(": ", stdout);
         print_field_value(stdout, field);
-        if (unit != NULL && strcmp(unit, "_ms") == 0) {
+        if (unit != nullptr && strcmp(unit, "_ms") == 0) {
             printf(" (%s)", duration_exact(field->number).text);
         }
         putchar('\n');
@@ -108,7 +108,7 @@ static void suggest_setting(const char *typed)
     for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
         suggestion_consider(&suggestion, words[i].word, words[i].word);
     }
-    if (suggestion.best != NULL) {
+    if (suggestion.best != nullptr) {
         fprintf(stderr, "Did you mean %s?\n", suggestion.best);
     }
     fputs("`tenure cluster settings` lists the settings.\n", stderr);

@@ -26,16 +26,16 @@ static enum exit_code fail(const struct saving *saving);
 enum exit_code command_snapshot_save(struct cli *cli)
 {
     if (cli->options.arg_count != 1) {
-        return usage_error(cli, "name one file to save the snapshot in", NULL);
+        return usage_error(cli, "name one file to save the snapshot in", nullptr);
     }
     struct saving saving = {.cli = cli, .path = cli->options.args[0]};
     bool to_stdout = names_standard_output(saving.path);
     if (to_stdout && isatty(STDOUT_FILENO)) {
         return usage_error(cli, "a snapshot is binary: redirect standard output, or name a file",
-                           NULL);
+                           nullptr);
     }
     saving.file = output_file_open(saving.path);
-    if (saving.file == NULL) {
+    if (saving.file == nullptr) {
         return errno == ENAMETOOLONG ? usage_error(cli, "the path is too long", saving.path)
                                      : fail(&saving);
     }
@@ -53,11 +53,12 @@ enum exit_code command_snapshot_save(struct cli *cli)
 static enum exit_code fetch(struct saving *saving)
 {
     struct tenure_cluster_call call = {0};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     /* A large table takes long to encode, but a lost quorum should be reported as soon as ever. */
     if (!saving->cli->options.has_deadline) {
-        if (tenure_count(saving->cli->client, NULL, &reply, &failure) == TENURE_ERROR_UNAVAILABLE) {
+        if (tenure_count(saving->cli->client, nullptr, &reply, &failure) ==
+            TENURE_ERROR_UNAVAILABLE) {
             return report_refusal(saving, &failure);
         }
         tenure_reply_free(reply);

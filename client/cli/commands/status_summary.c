@@ -19,9 +19,9 @@ static void print_count(const char *before, uint64_t count, const char *noun);
 
 void status_summary_print(const struct cli *cli, const struct tenure_reply *status)
 {
-    struct tenure_reply *members = NULL;
+    struct tenure_reply *members = nullptr;
     const struct tenure_call call = {.deadline_ms = NAMES_DEADLINE_MS};
-    (void)tenure_members(cli->client, &call, &members, NULL);
+    (void)tenure_members(cli->client, &call, &members, nullptr);
     print_verdict(status);
     print_node(status, members);
     if (reply_text(status, "cluster_id")[0] != '\0') {
@@ -98,13 +98,13 @@ static void print_cluster(const struct tenure_reply *status, const struct tenure
     print_count("; ", reply_number(status, "standbys"), "standby");
     print_count("; ", reply_number(status, "members"), "member");
     puts(" in all");
-    if (reply_field(status, "leases_own") != NULL) {
+    if (reply_field(status, "leases_own") != nullptr) {
         print_label("Leases");
         printf("%" PRIu64 " held", reply_number(status, "leases_own"));
         print_count(", ", reply_number(status, "leases_del"), "teardown marker");
         putchar('\n');
     }
-    if (reply_field(status, "memory_held_percent") != NULL) {
+    if (reply_field(status, "memory_held_percent") != nullptr) {
         print_memory(status);
     }
 }
@@ -126,7 +126,7 @@ static void print_memory(const struct tenure_reply *status)
 static void print_member(const char *id, const struct tenure_reply *members)
 {
     const char *name = "";
-    for (size_t i = 0; members != NULL && i < reply_row_count(members); i++) {
+    for (size_t i = 0; members != nullptr && i < reply_row_count(members); i++) {
         struct tenure_reply row = reply_row(members, i);
         name = strcmp(reply_text(&row, "id"), id) == 0 ? reply_text(&row, "name") : name;
     }

@@ -28,7 +28,7 @@ void lease_news_on_event(void *ctx, const struct tenure_event *event)
 {
     struct lease_news *news = ctx;
     atomic_store(&news->kept_token, event->verdict.token);
-    atomic_store(&news->cause, tenure_event_cause(event, NULL));
+    atomic_store(&news->cause, tenure_event_cause(event, nullptr));
     atomic_store(&news->is_in_jeopardy, event->kind == TENURE_EVENT_JEOPARDY);
     atomic_store(&news->is_loss_reported, event->kind == TENURE_EVENT_LOST);
     if (event->kind == TENURE_EVENT_LOST) {
@@ -60,9 +60,9 @@ void lease_news_tell_new_token(struct lease_news *news)
 
 bool lease_news_was_taken(const struct lease_news *news)
 {
-    struct tenure_reply *reply = news->fd >= 0 ? ask_why(news, TAKEN_MS) : NULL;
+    struct tenure_reply *reply = news->fd >= 0 ? ask_why(news, TAKEN_MS) : nullptr;
     bool was_taken = false;
-    for (size_t i = 0; reply != NULL && i < reply->field_count && !was_taken; i++) {
+    for (size_t i = 0; reply != nullptr && i < reply->field_count && !was_taken; i++) {
         const struct tenure_field *field = &reply->fields[i];
         was_taken = strcmp(field->name, "cause") == 0 && strcmp(field->text, "taken") == 0;
     }
@@ -73,9 +73,9 @@ bool lease_news_was_taken(const struct lease_news *news)
 void lease_news_explain_loss(const struct lease_news *news)
 {
     struct tenure_reply *reply = ask_why(news, CAUSE_MS);
-    bool is_cut_off = reply == NULL && atomic_load(&news->is_in_jeopardy);
+    bool is_cut_off = reply == nullptr && atomic_load(&news->is_in_jeopardy);
     bool has_ended =
-        reply != NULL && reply->field_count > 0 && strcmp(reply->fields[0].text, "ended") == 0;
+        reply != nullptr && reply->field_count > 0 && strcmp(reply->fields[0].text, "ended") == 0;
     if (has_ended && news->fd >= 0 && !atomic_load(&news->is_loss_reported)) {
         /* After a pause this thread may run first, and only the keeper's knows of the pause. */
         (void)poll(&(struct pollfd){.fd = news->fd, .events = POLLIN}, 1, CAUSE_MS);
@@ -86,15 +86,15 @@ void lease_news_explain_loss(const struct lease_news *news)
         const struct tenure_field *field = &reply->fields[i];
         taker = strcmp(field->name, "taker") == 0 ? field->text : taker;
         if (strcmp(field->name, "cause") == 0 &&
-            (cause == NULL || strcmp(field->text, "expired") != 0)) {
+            (cause == nullptr || strcmp(field->text, "expired") != 0)) {
             cause = field->text; /* The keeper knows better why a lease has expired. */
         }
     }
-    if (cause == NULL && reply != NULL && reply->lease_count > 0 &&
+    if (cause == nullptr && reply != nullptr && reply->lease_count > 0 &&
         reply->leases[0].token == lease_news_token(news)) {
         cause = "a renewal came too late, and the lease was about to expire";
     }
-    if (cause != NULL) {
+    if (cause != nullptr) {
         fputs("tenure: cause: ", stderr);
         print_text(stderr, strcmp(cause, "paused") == 0 ? "this process was paused for too long"
                            : strcmp(cause, "unreachable") == 0
@@ -113,7 +113,7 @@ static struct tenure_reply *ask_why(const struct lease_news *news, uint64_t dead
     const struct tenure_item item = {
         .key = news->key, .has_if_token = true, .if_token = lease_news_token(news)};
     const struct tenure_call call = {.deadline_ms = deadline_ms, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    (void)tenure_why(news->client, &call, &reply, NULL);
+    struct tenure_reply *reply = nullptr;
+    (void)tenure_why(news->client, &call, &reply, nullptr);
     return reply;
 }

@@ -24,9 +24,9 @@ void watched_lease_init(struct watched_lease *lease, const struct cli *cli, cons
     const struct options *options = &cli->options;
     *lease = (struct watched_lease){.token = token, .is_final = is_final};
     (void)snprintf(lease->socket, sizeof lease->socket, "%s",
-                   options->socket != NULL ? options->socket : TENURE_SOCKET_DEFAULT);
+                   options->socket != nullptr ? options->socket : TENURE_SOCKET_DEFAULT);
     (void)snprintf(lease->ns, sizeof lease->ns, "%s",
-                   options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT);
+                   options->ns != nullptr ? options->ns : TENURE_NAMESPACE_DEFAULT);
     (void)snprintf(lease->key, sizeof lease->key, "%s", key);
     (void)snprintf(lease->owner, sizeof lease->owner, "%s", tenure_client_owner(cli->client));
 }
@@ -46,7 +46,7 @@ pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd)
             /* The keeper's threads may have held a lock at the fork, such as the allocator's, and
              * nothing would release it here. So the watch runs in a new program image. Without
              * /proc it runs in this one, and relies on the C library's fork handlers. */
-            (void)execl("/proc/self/exe", LOSS_WATCH_NAME, (char *)NULL);
+            (void)execl("/proc/self/exe", LOSS_WATCH_NAME, (char *)nullptr);
             loss_watch_run();
         }
         _exit(0);
@@ -76,18 +76,18 @@ static void watch_lease(const struct watched_lease *lease)
 {
     const struct tenure_options options = {.socket = lease->socket, .ns = lease->ns};
     const struct tenure_watch_options wanted = {.key = lease->key};
-    struct tenure_client *client = NULL;
-    struct tenure_watch *watch = NULL;
-    if (tenure_client_create(&options, &client, NULL) != TENURE_ERROR_NONE ||
-        tenure_watch_create(client, &wanted, &watch, NULL) != TENURE_ERROR_NONE) {
+    struct tenure_client *client = nullptr;
+    struct tenure_watch *watch = nullptr;
+    if (tenure_client_create(&options, &client, nullptr) != TENURE_ERROR_NONE ||
+        tenure_watch_create(client, &wanted, &watch, nullptr) != TENURE_ERROR_NONE) {
         return;
     }
     for (bool lost = false; !lost;) {
-        const struct tenure_change *change = NULL;
-        if (tenure_watch_next(watch, DEADLINE_MS_MAX, &change, NULL) != TENURE_ERROR_NONE) {
+        const struct tenure_change *change = nullptr;
+        if (tenure_watch_next(watch, DEADLINE_MS_MAX, &change, nullptr) != TENURE_ERROR_NONE) {
             send_report(LOSS_REPORT_REFUSED);
-            (void)poll(NULL, 0, RETRY_MS);
-        } else if (change != NULL) {
+            (void)poll(nullptr, 0, RETRY_MS);
+        } else if (change != nullptr) {
             bool missed = change->kind == TENURE_CHANGE_LIST_AGAIN;
             lost = missed ? table_shows_loss(lease, client) : change_is_loss(lease, change);
             if (lost || missed) {
@@ -134,15 +134,15 @@ static bool table_shows_loss(const struct watched_lease *lease, struct tenure_cl
 {
     const struct tenure_item item = {.key = lease->key};
     const struct tenure_call call = {.items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    while (tenure_owner(client, &call, &reply, NULL) != TENURE_ERROR_NONE) {
-        (void)poll(NULL, 0, RETRY_MS);
+    struct tenure_reply *reply = nullptr;
+    while (tenure_owner(client, &call, &reply, nullptr) != TENURE_ERROR_NONE) {
+        (void)poll(nullptr, 0, RETRY_MS);
     }
     const struct tenure_lease *found = &reply->leases[0];
     bool lost = lease->is_final;
-    if (found->owner != NULL && lease->is_final) {
+    if (found->owner != nullptr && lease->is_final) {
         lost = found->token != lease->token;
-    } else if (found->owner != NULL) {
+    } else if (found->owner != nullptr) {
         lost = found->state != TENURE_STATE_OWN || strcmp(found->owner, lease->owner) != 0;
     }
     tenure_reply_free(reply);

@@ -24,7 +24,7 @@ enum exit_code run_after_namesakes(struct cli *cli, enum exit_code (*command)(st
 {
     struct options *options = &cli->options;
     const char *given = getenv("TENURE_OWNER");
-    bool is_named = options->owner != NULL || (given != NULL && given[0] != '\0');
+    bool is_named = options->owner != nullptr || (given != nullptr && given[0] != '\0');
     if (!is_named || options->wait_ms == 0 || options->arg_count != 1) {
         return command(cli);
     }
@@ -34,12 +34,12 @@ enum exit_code run_after_namesakes(struct cli *cli, enum exit_code (*command)(st
         shorten_wait(options, (tenure_now_ns() - began_ns) / NS_PER_MS);
         return command(cli);
     }
-    struct acquire_lock *lock = NULL;
+    struct acquire_lock *lock = nullptr;
     int signal_fd = interrupt_defer(release_lock, &lock);
     lock = acquire_lock_create(cli, options->args[0], signal_fd);
-    if (lock == NULL) {
+    if (lock == nullptr) {
         interrupt_resume();
-        complain("INTERNAL: out of memory or file descriptors; check `ulimit -n`", NULL);
+        complain("INTERNAL: out of memory or file descriptors; check `ulimit -n`", nullptr);
         return EXIT_CODE_INTERNAL;
     }
     bool is_clear = true;
@@ -100,13 +100,13 @@ static struct holder read_holder(const struct cli *cli)
     const struct tenure_item item = {.key = cli->options.args[0]};
     const struct tenure_call call = {
         .deadline_ms = cli->options.deadline_ms, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    if (tenure_owner(cli->client, &call, &reply, NULL) != TENURE_ERROR_NONE) {
+    struct tenure_reply *reply = nullptr;
+    if (tenure_owner(cli->client, &call, &reply, nullptr) != TENURE_ERROR_NONE) {
         return (struct holder){.is_unknown = true};
     }
     const struct tenure_lease *lease = &reply->leases[0];
     struct holder holder = {0};
-    if (lease->key != NULL) {
+    if (lease->key != nullptr) {
         holder.token = lease->token;
         holder.is_namesake = strcmp(lease->owner, tenure_client_owner(cli->client)) == 0;
     }

@@ -38,33 +38,33 @@ void log_relay_start(void)
     sigset_t before;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int error = pthread_create(&relay.thread, NULL, copy_messages, NULL);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int error = pthread_create(&relay.thread, nullptr, copy_messages, nullptr);
+    (void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
     if (error != 0) {
         (void)close(ends[0]);
     }
-    FILE *stream = error == 0 ? fdopen(ends[1], "w") : NULL;
-    if (stream == NULL) {
+    FILE *stream = error == 0 ? fdopen(ends[1], "w") : nullptr;
+    if (stream == nullptr) {
         (void)close(ends[1]);
         return;
     }
     (void)fcntl(ends[1], F_SETFL, O_NONBLOCK);
-    (void)setvbuf(stream, NULL, _IOLBF, 0);
+    (void)setvbuf(stream, nullptr, _IOLBF, 0);
     relay.original = stderr;
     stderr = stream;
 }
 
 void log_relay_bypass(void)
 {
-    if (relay.original != NULL) {
+    if (relay.original != nullptr) {
         stderr = relay.original;
-        relay.original = NULL;
+        relay.original = nullptr;
     }
 }
 
 void log_relay_stop(void)
 {
-    if (relay.original == NULL) {
+    if (relay.original == nullptr) {
         return;
     }
     FILE *stream = stderr;
@@ -73,7 +73,7 @@ void log_relay_stop(void)
     struct timespec end;
     (void)clock_gettime(CLOCK_REALTIME, &end);
     end.tv_sec += FLUSH_S;
-    if (pthread_timedjoin_np(relay.thread, NULL, &end) != 0) {
+    if (pthread_timedjoin_np(relay.thread, nullptr, &end) != 0) {
         (void)pthread_detach(relay.thread);
     }
 }

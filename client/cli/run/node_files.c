@@ -65,7 +65,7 @@ static const struct file_option *find_option(const char *name, size_t len)
             return &file_options[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the descriptor that the path leads through, or -1. Sets *out_rest to what follows it. */
@@ -111,7 +111,7 @@ static bool add_file(struct node_files *files, const struct file_option *option,
         return false;
     }
     struct node_file *file = &files->each[files->count];
-    char *rest = NULL;
+    char *rest = nullptr;
     file->fd = -1;
     if (option->takes_pipe && (S_ISFIFO(about.st_mode) || S_ISCHR(about.st_mode))) {
         if (!read_file(path, file->contents, sizeof file->contents, &file->len)) {
@@ -124,7 +124,7 @@ static bool add_file(struct node_files *files, const struct file_option *option,
         }
     }
     (void)snprintf(file->option, sizeof file->option, "--%s=/dev/fd/%d%s", option->name,
-                   FIRST_FD + files->count++, rest == NULL ? "" : rest);
+                   FIRST_FD + files->count++, rest == nullptr ? "" : rest);
     files->options[files->option_count++] = file->option;
     return true;
 }
@@ -136,14 +136,14 @@ static void add_files_of_settings(struct node_files *files, struct slice file)
     const char *prepared = config_file_prepare(file, &text, &(struct config_scan){0});
     config_t parsed;
     config_init(&parsed);
-    if (prepared != NULL && config_read_string(&parsed, prepared) == CONFIG_TRUE) {
+    if (prepared != nullptr && config_read_string(&parsed, prepared) == CONFIG_TRUE) {
         const config_setting_t *root = config_root_setting(&parsed);
         for (int i = 0; i < config_setting_length(root); i++) {
             const config_setting_t *setting = config_setting_get_elem(root, (unsigned)i);
             const char *name = config_setting_name(setting);
             const struct file_option *option = find_option(name, strlen(name));
             const char *path = config_setting_get_string(setting);
-            if (option != NULL && path != NULL) {
+            if (option != nullptr && path != nullptr) {
                 (void)add_file(files, option, path);
             }
         }
@@ -156,7 +156,7 @@ static void add_files_of_settings(struct node_files *files, struct slice file)
 static bool add_files_of_config(struct node_files *files, const char *path)
 {
     char *text = malloc(CONFIG_TEXT_LEN_MAX);
-    if (text == NULL) {
+    if (text == nullptr) {
         return false;
     }
     struct stat about;
@@ -173,27 +173,27 @@ struct node_files *node_files_create(const char *const *options, size_t count)
 {
     struct node_files *files =
         calloc(1, sizeof *files + (count + NODE_FILES_MAX + 1) * sizeof *files->options);
-    if (files == NULL) {
-        return NULL;
+    if (files == nullptr) {
+        return nullptr;
     }
-    const char *config = NULL;
+    const char *config = nullptr;
     for (size_t i = 0; i < count; i++) {
         const char *word = options[i];
         size_t len = strcspn(word, "=");
         const struct file_option *option =
-            strncmp(word, "--", 2) == 0 ? find_option(word + 2, len - 2) : NULL;
+            strncmp(word, "--", 2) == 0 ? find_option(word + 2, len - 2) : nullptr;
         bool is_joined = word[len] == '=';
-        const char *path = is_joined ? word + len + 1 : i + 1 < count ? options[i + 1] : NULL;
+        const char *path = is_joined ? word + len + 1 : i + 1 < count ? options[i + 1] : nullptr;
         config = option == &file_options[0] ? path : config;
-        if (option != NULL && path != NULL && add_file(files, option, path)) {
+        if (option != nullptr && path != nullptr && add_file(files, option, path)) {
             i += is_joined ? 0 : 1;
         } else {
             files->options[files->option_count++] = word;
         }
     }
-    if (config != NULL && !add_files_of_config(files, config)) {
+    if (config != nullptr && !add_files_of_config(files, config)) {
         node_files_destroy(files);
-        return NULL;
+        return nullptr;
     }
     return files;
 }

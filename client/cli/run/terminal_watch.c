@@ -56,7 +56,7 @@ void terminal_watch_stop(struct terminal_watch *watch)
     if (watch->runs) {
         (void)kill(watch->pid, SIGNAL_END);
         (void)kill(watch->pid, SIGCONT);
-        (void)waitpid(watch->pid, NULL, 0);
+        (void)waitpid(watch->pid, nullptr, 0);
         watch->runs = false;
     }
 }

@@ -163,13 +163,13 @@ static struct pollfd cancelling(int cancel_fd)
 bool io_system_poll(struct pollfd *files, unsigned count, uint64_t deadline_ns)
 {
     for (;;) {
-        uint64_t now_ns = system_now(NULL);
+        uint64_t now_ns = system_now(nullptr);
         struct timespec left = timespec_of(sub_or_zero_u64(deadline_ns, now_ns));
-        int ready = ppoll(files, count, &left, NULL);
+        int ready = ppoll(files, count, &left, nullptr);
         if (ready > 0) {
             return true;
         }
-        if (ready == 0 && system_now(NULL) >= deadline_ns) {
+        if (ready == 0 && system_now(nullptr) >= deadline_ns) {
             return false;
         }
     }
@@ -179,8 +179,8 @@ bool io_system_poll(struct pollfd *files, unsigned count, uint64_t deadline_ns)
 static enum status receive_once(int conn, struct buf *in)
 {
     size_t len = min_u64(RECEIVE_LEN, in->len_max - in->len);
-    uint8_t *room = len == 0 ? NULL : buf_reserve(in, len);
-    if (room == NULL) {
+    uint8_t *room = len == 0 ? nullptr : buf_reserve(in, len);
+    if (room == nullptr) {
         return STATUS_NOT_CONNECTED; /* longer than any message: never a reply of ours */
     }
     ssize_t got = -1;
@@ -205,7 +205,7 @@ static struct timespec timespec_of(uint64_t ns)
  * removes it again if libtenure is unloaded. */
 static void prepare(void)
 {
-    CHECK(pthread_atfork(NULL, NULL, close_copies) == 0);
+    CHECK(pthread_atfork(nullptr, nullptr, close_copies) == 0);
 }
 
 void io_system_adopt(int conn)

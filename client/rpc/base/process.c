@@ -30,14 +30,14 @@ static void clear_generation(void)
 
 static void map_generation(void)
 {
-    void *page =
-        mmap(NULL, sizeof *generation, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    void *page = mmap(nullptr, sizeof *generation, PROT_READ | PROT_WRITE,
+                      MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     CHECK(page != MAP_FAILED);
     /* An emulator such as QEMU may accept any advice, even an invalid one, and follow none. */
     kernel_clears_generation = madvise(page, sizeof *generation, MADV_WIPEONFORK) == 0 &&
                                madvise(page, sizeof *generation, -1) != 0;
     generation = page;
-    CHECK(pthread_atfork(NULL, NULL, clear_generation) == 0);
+    CHECK(pthread_atfork(nullptr, nullptr, clear_generation) == 0);
 }
 
 uint64_t process_stamp(void)
@@ -71,8 +71,8 @@ uint64_t process_pid_namespace(void)
 void process_introduce(struct proto_request *request, char host[HOST_NAME_MAX + 1])
 {
     const char *path = atomic_load(&program_path);
-    path = path != NULL ? path : (const char *)getauxval(AT_EXECFN);
-    const char *name = path != NULL ? basename(path) : "";
+    path = path != nullptr ? path : (const char *)getauxval(AT_EXECFN);
+    const char *name = path != nullptr ? basename(path) : "";
     request->client_program = slice_from(name, strnlen(name, NAME_MAX));
     request->client_host = slice_text(gethostname(host, HOST_NAME_MAX + 1) == 0 ? host : "");
     request->client_pid = (uint32_t)getpid();

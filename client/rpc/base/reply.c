@@ -99,8 +99,8 @@ struct tenure_reply *reply_create(const struct reply_source *source)
     size_t head_len = describes ? description_len(&from->description) : sizeof(struct tenure_reply);
     size_t len = head_len + arrays_len + source->message_len + keys_len(&source->request->op);
     struct tenure_reply *reply = calloc(1, len);
-    if (reply == NULL) {
-        return NULL;
+    if (reply == nullptr) {
+        return nullptr;
     }
     char *at = (char *)reply + head_len;
     struct tenure_outcome *outcomes = place_array(&at, from->outcome_count, sizeof *outcomes);
@@ -164,28 +164,28 @@ struct tenure_outcome *reply_outcome(struct tenure_reply *reply, size_t idx)
 /* Returns the cure for a node's refusal, or NULL. Only the node's words tell two denials apart. */
 static const char *hint_for(enum status status, const char *message)
 {
-    if (status == STATUS_DENIED && strstr(message, PHRASE_REVOKED) != NULL) {
+    if (status == STATUS_DENIED && strstr(message, PHRASE_REVOKED) != nullptr) {
         return "`tenure access token` makes a new token";
     }
-    if (status == STATUS_DENIED && strstr(message, PHRASE_LACKS_ROLE) != NULL) {
+    if (status == STATUS_DENIED && strstr(message, PHRASE_LACKS_ROLE) != nullptr) {
         return "`tenure access grant` adds the role";
     }
-    return status == STATUS_UNINITIALISED ? FAILURE_HINT_NO_CLUSTER : NULL;
+    return status == STATUS_UNINITIALISED ? FAILURE_HINT_NO_CLUSTER : nullptr;
 }
 
 enum tenure_error failure_set(struct tenure_failure *out_failure, enum status status,
                               struct slice detail, const struct violation *violation)
 {
     enum tenure_error error = (enum tenure_error)status_api_error(status);
-    if (out_failure == NULL) {
+    if (out_failure == nullptr) {
         return error;
     }
     *out_failure = (struct tenure_failure){.error = error};
     put(out_failure->status, sizeof out_failure->status, "%s", status_name(status));
-    int detail_len = detail.base == NULL ? 0 : (int)min_u64(detail.len, 256);
+    int detail_len = detail.base == nullptr ? 0 : (int)min_u64(detail.len, 256);
     const char *detail_text = detail_len == 0 ? "" : (const char *)detail.base;
-    if (violation != NULL && violation->field != NULL) {
-        const char *rule = violation->rule == NULL ? "" : violation->rule;
+    if (violation != nullptr && violation->field != nullptr) {
+        const char *rule = violation->rule == nullptr ? "" : violation->rule;
         put(out_failure->field, sizeof out_failure->field, "%s", violation->field);
         put(out_failure->value, sizeof out_failure->value, "%s", violation->value);
         put(out_failure->rule, sizeof out_failure->rule, "%s", rule);
@@ -207,7 +207,7 @@ enum tenure_error failure_set(struct tenure_failure *out_failure, enum status st
 
 void failure_add_hint(struct tenure_failure *failure, const char *hint)
 {
-    if (failure != NULL && hint != NULL) {
+    if (failure != nullptr && hint != nullptr) {
         size_t len = strlen(failure->message);
         put(failure->message + len, sizeof failure->message - len, PHRASE_HINT "%s", hint);
     }
@@ -235,8 +235,8 @@ static void *place_array(char **at, size_t count, size_t size)
 /* Copies `text` into the arena with a NUL, and returns the copy, or NULL if `text` is absent. */
 static const char *copy_text(struct arena *arena, struct slice text)
 {
-    if (text.base == NULL) {
-        return NULL;
+    if (text.base == nullptr) {
+        return nullptr;
     }
     CHECK(text.len < (size_t)(arena->end - arena->at));
     char *copy = arena->at;
@@ -250,7 +250,7 @@ static const char *copy_text(struct arena *arena, struct slice text)
 
 static const void *copy_bytes(struct arena *arena, struct slice bytes, size_t *out_len)
 {
-    *out_len = bytes.base == NULL ? 0 : bytes.len;
+    *out_len = bytes.base == nullptr ? 0 : bytes.len;
     return copy_text(arena, bytes);
 }
 
@@ -274,20 +274,20 @@ static void fill_outcome(struct arena *arena, const struct reply_source *source,
         to->deadline_ns = source->sent_ns + waited_ns + ttl_ns - ttl_ns / 100;
         to->held_before = from->held_before;
     }
-    if (from->holder.owner.base != NULL) {
+    if (from->holder.owner.base != nullptr) {
         to->holder.owner = copy_text(arena, from->holder.owner);
         to->holder.state = (enum tenure_state)from->holder.state;
         to->holder.token = from->holder.token;
         to->holder.ms_left = from->holder.ms_left;
     }
     to->grace_ms_left = from->grace_ms_left;
-    to->limit = from->limit == LIMIT_KIND_NONE ? NULL : limit_kind_name(from->limit);
+    to->limit = from->limit == LIMIT_KIND_NONE ? nullptr : limit_kind_name(from->limit);
 }
 
 static void fill_lease(struct arena *arena, const struct lease_view *from, uint64_t clock_ms,
                        struct tenure_lease *to)
 {
-    if (from->key.base == NULL) {
+    if (from->key.base == nullptr) {
         return;
     }
     to->ns = copy_text(arena, from->ns);
@@ -310,7 +310,7 @@ static void fill_fields(struct arena *arena, const struct proto_reply *from,
         to[i].name = copy_text(arena, field->name);
         to[i].is_flag = field->kind == PROTO_VALUE_KIND_BOOL;
         to[i].number = field->number;
-        to[i].text = field->kind == PROTO_VALUE_KIND_TEXT ? copy_text(arena, field->text) : NULL;
+        to[i].text = field->kind == PROTO_VALUE_KIND_TEXT ? copy_text(arena, field->text) : nullptr;
     }
 }
 
@@ -335,7 +335,7 @@ static void fill_why(struct arena *arena, const struct proto_reply *from, struct
 static void fill_blocked(struct arena *arena, const struct blocked *from, struct tenure_field *to)
 {
     const char *key = copy_text(arena, from->key);
-    to[0] = (struct tenure_field){.name = "key", .text = key != NULL ? key : ""};
+    to[0] = (struct tenure_field){.name = "key", .text = key != nullptr ? key : ""};
     to[1] = (struct tenure_field){.name = "used", .number = from->used};
     to[2] = (struct tenure_field){.name = "limit", .number = from->limit};
     to[3] = (struct tenure_field){.name = "waiting", .number = from->waiting};
@@ -377,7 +377,7 @@ static void fill_description(struct arena *arena, const struct proto_reply *from
     to->holders = shares;
     to->waiters = shares + to->holder_count;
     to->waiter_count = description->share_count - to->holder_count;
-    to->resume = from->more && description->resume.len > 0 ? at : NULL;
+    to->resume = from->more && description->resume.len > 0 ? at : nullptr;
 }
 
 static void fill_share(struct arena *arena, const struct share_view *from, uint64_t clock_ms,

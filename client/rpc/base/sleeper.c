@@ -39,7 +39,7 @@ void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns)
     uint64_t ns = at_ns == UINT64_MAX ? 0 : max_u64(at_ns, 1); /* 0 turns it off */
     const struct itimerspec timer = {
         .it_value = {.tv_sec = (time_t)(ns / NS_PER_S), .tv_nsec = (long)(ns % NS_PER_S)}};
-    CHECK(timerfd_settime(sleeper->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL) == 0);
+    CHECK(timerfd_settime(sleeper->timer_fd, TFD_TIMER_ABSTIME, &timer, nullptr) == 0);
 }
 
 void sleeper_wait(struct sleeper *sleeper, uint64_t until_ns)

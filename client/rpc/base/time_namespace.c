@@ -36,11 +36,11 @@ int64_t time_namespace_offset_ns(const char *process)
     (void)!read(fd, text, sizeof text - 1);
     (void)close(fd);
     char *at = strstr(text, CLOCK_NAME);
-    if (at == NULL) {
+    if (at == nullptr) {
         return 0;
     }
     int64_t seconds = strtoll(at + strlen(CLOCK_NAME), &at, 10); /* the kernel bounds both */
-    int64_t offset_ns = seconds * (int64_t)NS_PER_S + strtoll(at, NULL, 10);
+    int64_t offset_ns = seconds * (int64_t)NS_PER_S + strtoll(at, nullptr, 10);
     if (offset_ns != 0 &&
         namespace_of(process, "time") != namespace_of(process, "time_for_children")) {
         return 0;

@@ -19,7 +19,7 @@ void watch_stream_init(struct watch_stream *stream, const struct proto_request *
 {
     *stream = (struct watch_stream){.request = *request, .key = key};
     stream->request.method = PROTO_METHOD_WATCH;
-    if (key.base != NULL) {
+    if (key.base != nullptr) {
         stream->request.prefix = key;
     }
     buf_init(&stream->in, MESSAGE_LEN_MAX);
@@ -138,7 +138,7 @@ static bool next_of_part(struct watch_stream *stream, struct change *out_change)
         if (stream->next == stream->part.change_count) {
             keep_resume(stream, stream->part.resume);
         }
-        bool wanted = stream->key.base == NULL || slice_equal(change->key, stream->key);
+        bool wanted = stream->key.base == nullptr || slice_equal(change->key, stream->key);
         if (!is_repeated(stream, change->position) && wanted) {
             *out_change = *change;
             return true;

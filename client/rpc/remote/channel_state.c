@@ -27,7 +27,7 @@ void channel_state_spoil(struct channel_state *state, uint64_t id, const struct 
     if (id == 0 || (id != state->current.id && id != state->closing.id)) {
         return; /* it is closed */
     }
-    if (write != NULL) {
+    if (write != nullptr) {
         add_write(id == state->current.id ? &state->in_current : &state->in_closing, write);
     }
     if (id == state->closing.id) {
@@ -52,7 +52,7 @@ void channel_state_note_closed(struct channel_state *state, uint64_t id)
     if (id == state->closing.id) {
         state->closing.id = 0;
         state->in_closing = (struct unresolved_writes){0};
-        channel_state_spoil(state, state->spoiled ? state->current.id : 0, NULL);
+        channel_state_spoil(state, state->spoiled ? state->current.id : 0, nullptr);
     }
 }
 

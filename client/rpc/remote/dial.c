@@ -111,7 +111,7 @@ struct dial *dial_create(const struct dial_plan *plan)
     dial->plan = *plan;
     (void)client_login_share(plan->login);
     dial->process = process_stamp();
-    rng_init(&dial->rng, io_system()->now(NULL) ^ dial->process);
+    rng_init(&dial->rng, io_system()->now(nullptr) ^ dial->process);
     dial->last_begun = plan->last.address.any.sa_family == 0 && plan->url->node_count > 0;
     dial->may_begin = true;
     dial->fallback_ns = UINT64_MAX;
@@ -120,7 +120,7 @@ struct dial *dial_create(const struct dial_plan *plan)
 
 void dial_destroy(struct dial *dial)
 {
-    if (dial == NULL) {
+    if (dial == nullptr) {
         return;
     }
     for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
@@ -140,8 +140,8 @@ enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrup
         if (!await_attempts(dial, min_u64(until_ns, deadline_ns), interrupt_fds)) {
             return STATUS_DEADLINE;
         }
-        uint64_t now_ns = io_system()->now(NULL);
-        if (dial->best.conn != NULL && !dial->plan.needs_leader) {
+        uint64_t now_ns = io_system()->now(nullptr);
+        if (dial->best.conn != nullptr && !dial->plan.needs_leader) {
             uint64_t spare_ns = min_u64(sub_or_zero_u64(deadline_ns, now_ns) / 2, 2 * STAGGER_NS);
             dial->fallback_ns = min_u64(dial->fallback_ns, now_ns + spare_ns);
         }
@@ -156,9 +156,9 @@ enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrup
             return STATUS_DEADLINE;
         }
     }
-    if (dial->best.conn != NULL && (dial->best.conn->has_leader || !dial->plan.needs_leader)) {
+    if (dial->best.conn != nullptr && (dial->best.conn->has_leader || !dial->plan.needs_leader)) {
         *out_result = dial->best;
-        dial->best.conn = NULL;
+        dial->best.conn = nullptr;
         return STATUS_OK;
     }
     bool runs = !dial->settled && count_attempts(dial, STAGE_LOOKUP, STAGE_LOGIN) > 0;
@@ -196,7 +196,7 @@ void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN])
 /* Begins the attempts whose turn it is. One that ends at once passes its turn to the next. */
 static void begin_attempts(struct dial *dial)
 {
-    uint64_t now_ns = io_system()->now(NULL);
+    uint64_t now_ns = io_system()->now(nullptr);
     dial->may_begin = dial->may_begin || now_ns >= dial->begun_ns + STAGGER_NS;
     for (unsigned i = 0; i < ATTEMPTS_MAX && dial->may_begin && !dial->settled;) {
         if (dial->attempts[i].stage != STAGE_FREE) {
@@ -264,7 +264,7 @@ static void begin_unix(struct dial *dial, struct attempt *attempt)
 {
     int fd = -1;
     *attempt = (struct attempt){0};
-    enum status st = io_system()->connect(NULL, dial->plan.url->socket, &fd);
+    enum status st = io_system()->connect(nullptr, dial->plan.url->socket, &fd);
     if (st != STATUS_OK) {
         fail_attempt(dial, attempt, st,
                      st == STATUS_DENIED ? "this user has " PHRASE_SOCKET_PERMISSION
@@ -273,7 +273,7 @@ static void begin_unix(struct dial *dial, struct attempt *attempt)
         return;
     }
     attempt->stage = STAGE_HANDSHAKE;
-    attempt->conn = remote_conn_create(fd, NULL);
+    attempt->conn = remote_conn_create(fd, nullptr);
     advance_login(dial, attempt);
 }
 
@@ -296,21 +296,21 @@ static unsigned count_attempts(const struct dial *dial, enum stage first, enum s
 static const struct dial_target *redial_target(const struct dial *dial)
 {
     if (dial->settled || has_more(dial) || dial->addresses == 0 || dial->addresses > 2) {
-        return NULL;
+        return nullptr;
     }
     const struct attempt *furthest = &dial->attempts[0];
     for (unsigned i = 1; i < ATTEMPTS_MAX; i++) {
         furthest = dial->attempts[i].stage > furthest->stage ? &dial->attempts[i] : furthest;
     }
-    return dial->best.conn != NULL            ? &dial->best.target
+    return dial->best.conn != nullptr         ? &dial->best.target
            : furthest->stage >= STAGE_CONNECT ? &furthest->target
-                                              : NULL;
+                                              : nullptr;
 }
 
 /* Returns true if the answers without a leader call for more redials, and there is room. */
 static bool lacks_redials(const struct dial *dial)
 {
-    unsigned answers = count_attempts(dial, STAGE_HELD, STAGE_HELD) + (dial->best.conn != NULL);
+    unsigned answers = count_attempts(dial, STAGE_HELD, STAGE_HELD) + (dial->best.conn != nullptr);
     return dial->redials < 3 * answers &&
            count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) < RUNNING_MAX;
 }
@@ -319,7 +319,7 @@ static bool lacks_redials(const struct dial *dial)
 static uint64_t redial_due_ns(const struct dial *dial)
 {
     unsigned most = dial->several_leaderless ? REDIALS_LEADERLESS : REDIALS_MAX;
-    if (redial_target(dial) == NULL ||
+    if (redial_target(dial) == nullptr ||
         dial->redials >= (dial->plan.is_wide ? most : REDIALS_NARROW)) {
         return UINT64_MAX;
     }
@@ -349,7 +349,7 @@ static void redial(struct dial *dial)
             end = dial->plan.is_wide || dial->redials < REDIALS_NARROW ? end : 0;
         }
     }
-    dial->redialled_ns = io_system()->now(NULL);
+    dial->redialled_ns = io_system()->now(nullptr);
 }
 
 /* Returns when the next address is tried, or else when the search ends. */
@@ -363,10 +363,10 @@ static uint64_t next_step_ns(const struct dial *dial)
         bool is_full = count_attempts(dial, STAGE_FREE, STAGE_FREE) == 0;
         return dial->begun_ns + (is_full ? PATIENCE_NS_MAX : STAGGER_NS);
     }
-    if (dial->best.conn != NULL && !dial->plan.needs_leader) {
+    if (dial->best.conn != nullptr && !dial->plan.needs_leader) {
         return dial->redials > 0 ? dial->fallback_ns : dial->begun_ns + STAGGER_NS;
     }
-    bool has_choice = dial->failure != STATUS_OK || dial->best.conn != NULL ||
+    bool has_choice = dial->failure != STATUS_OK || dial->best.conn != nullptr ||
                       running == count_attempts(dial, STAGE_CONNECT, STAGE_CONNECT);
     return has_choice ? dial->progress_ns + PATIENCE_NS : dial->begun_ns + PATIENCE_NS_MAX;
 }
@@ -399,7 +399,7 @@ static bool await_attempts(struct dial *dial, uint64_t until_ns, const int inter
         }
         /* A balancer, or a frozen node's kernel, accepts every redial: that is no progress. */
         if (polled[i]->stage != STAGE_CONNECT || dial->redials == 0) {
-            dial->progress_ns = io_system()->now(NULL);
+            dial->progress_ns = io_system()->now(nullptr);
         }
         if (polled[i]->stage == STAGE_LOOKUP) {
             finish_lookup(dial, polled[i]);
@@ -417,7 +417,7 @@ static bool await_attempts(struct dial *dial, uint64_t until_ns, const int inter
 static void finish_lookup(struct dial *dial, struct attempt *attempt)
 {
     const struct lookup_result *result = lookup_result(attempt->lookup);
-    if (result == NULL) {
+    if (result == nullptr) {
         return;
     }
     if (result->count == 0) {
@@ -468,7 +468,7 @@ static void finish_connect(struct dial *dial, struct attempt *attempt)
     const char *host = dial->plan.url->nodes[attempt->target.node].host;
     struct client_tls_session *tls =
         client_tls_connect(login->tls, client_login_server_name(login, host));
-    if (tls == NULL) {
+    if (tls == nullptr) {
         fail_attempt(dial, attempt, STATUS_DENIED, "no certificate can have this name");
         return;
     }
@@ -481,15 +481,15 @@ static void advance_login(struct dial *dial, struct attempt *attempt)
 {
     struct remote_conn *conn = attempt->conn;
     const struct client_login *login = dial->plan.login;
-    if (attempt->stage == STAGE_HANDSHAKE && conn->why_broken == NULL &&
-        (conn->tls == NULL || client_tls_ready(conn->tls))) {
+    if (attempt->stage == STAGE_HANDSHAKE && conn->why_broken == nullptr &&
+        (conn->tls == nullptr || client_tls_ready(conn->tls))) {
         attempt->stage = STAGE_LOGIN;
         remote_conn_send_hello(conn, slice_from(login->token, sizeof login->token));
     }
     if (conn->hello.answered) {
         judge_node(dial, attempt);
-    } else if (conn->why_broken != NULL) {
-        uint64_t now_ns = io_system()->now(NULL);
+    } else if (conn->why_broken != nullptr) {
+        uint64_t now_ns = io_system()->now(nullptr);
         if (conn->heard_ns == 0 && now_ns >= dial->begun_ns + PATIENCE_NS) {
             dial->dead_node_ns = now_ns;
             dial->plan.is_failover = true;
@@ -511,7 +511,7 @@ static void judge_node(struct dial *dial, struct attempt *attempt)
         dial->failure = STATUS_OK;
         dial->why[0] = '\0';
         remote_conn_destroy(dial->best.conn);
-        dial->best.conn = NULL;
+        dial->best.conn = nullptr;
     }
     if (st != STATUS_OK) {
         bool telling = st == STATUS_DENIED || st == STATUS_OVERLOADED || st == STATUS_INCOMPATIBLE;
@@ -524,7 +524,7 @@ static void judge_node(struct dial *dial, struct attempt *attempt)
                      "it belongs to another cluster than the node that this client used first");
         return;
     }
-    if (conn->has_leader || dial->best.conn == NULL) {
+    if (conn->has_leader || dial->best.conn == nullptr) {
         remote_conn_destroy(dial->best.conn);
         dial->best = (struct dial_result){conn, attempt->target, dial->plan.login->files_hash};
         dial->settled = conn->has_leader;
@@ -551,7 +551,7 @@ static void fail_attempt(struct dial *dial, struct attempt *attempt, enum status
 static void end_attempt(const struct dial *dial, struct attempt *attempt)
 {
     if (attempt->stage == STAGE_CONNECT) {
-        io_system()->close(NULL, attempt->fd, dial->process == process_stamp());
+        io_system()->close(nullptr, attempt->fd, dial->process == process_stamp());
     }
     lookup_abandon(attempt->lookup);
     remote_conn_destroy(attempt->conn);
@@ -563,7 +563,7 @@ static void add_reason(const struct url *url, unsigned node, const char *why, ch
 {
     char reason[DIAL_WHY_LEN];
     const char *host = url->nodes[node].host;
-    bool v6 = strchr(host, ':') != NULL;
+    bool v6 = strchr(host, ':') != nullptr;
     if (url->node_count == 0) {
         (void)snprintf(reason, sizeof reason, "%s: %.140s", url->socket, why);
     } else {
@@ -571,7 +571,7 @@ static void add_reason(const struct url *url, unsigned node, const char *why, ch
                        v6 ? "]" : "", (unsigned)url->nodes[node].port, why);
     }
     size_t len = strlen(out_why);
-    if (strstr(out_why, reason) == NULL &&
+    if (strstr(out_why, reason) == nullptr &&
         snprintf(out_why + len, DIAL_WHY_LEN - len, "%s%s", len > 0 ? "; " : "", reason) < 0) {
         out_why[len] = '\0';
     }

@@ -88,13 +88,13 @@ struct remote *remote_create(const char *url, const char **out_rule)
 {
     struct remote *remote = xcalloc(1, sizeof *remote);
     *out_rule = url_parse(url, &remote->url);
-    if (*out_rule == NULL &&
+    if (*out_rule == nullptr &&
         (!make_absolute(remote->url.token_file) || !make_absolute(remote->url.ca_file))) {
         *out_rule = RULE_DIRECTORY;
     }
-    if (*out_rule != NULL) {
+    if (*out_rule != nullptr) {
         free(remote);
-        return NULL;
+        return nullptr;
     }
     shuffle_nodes(&remote->url);
     remote_io_init(remote);
@@ -103,10 +103,10 @@ struct remote *remote_create(const char *url, const char **out_rule)
 
 void remote_destroy(struct remote *remote)
 {
-    if (remote == NULL) {
+    if (remote == nullptr) {
         return;
     }
-    const struct remote_need need = {.deadline_ns = io_system()->now(NULL) + REMOTE_FAREWELL_NS};
+    const struct remote_need need = {.deadline_ns = io_system()->now(nullptr) + REMOTE_FAREWELL_NS};
     int conn = -1;
     if (remote_must_close(remote) && remote_connect(remote, &need, &conn) == STATUS_OK) {
         enum status st = remote_close_channel(remote, conn, need.deadline_ns, 0);
@@ -139,7 +139,7 @@ enum status remote_connect(struct remote *remote, const struct remote_need *need
         }
         struct remote_link *link = remote_link_of(remote, search.conn);
         bool is_old = is_spare && (link->conn->process != process_stamp() ||
-                                   io_system()->now(NULL) >= link->conn->heard_ns + PARKED_NS);
+                                   io_system()->now(nullptr) >= link->conn->heard_ns + PARKED_NS);
         if (!is_old && (!search.is_idle || remote_reuse(remote, search.conn, need) == STATUS_OK)) {
             link->rank = need->rank;
             *out_conn = search.conn;
@@ -166,7 +166,7 @@ bool remote_is_current(struct remote *remote, const struct remote_link *link)
     }
     /* Behind a balancer, a connection may lead to another node than the client's others. */
     bool is_behind = link->leaderless_ns != 0 && remote->leaderless_ns == 0;
-    bool current = link->epoch == remote->epoch && !(is_behind && link->conn->tls != NULL);
+    bool current = link->epoch == remote->epoch && !(is_behind && link->conn->tls != nullptr);
     remote_unlock();
     return current;
 }
@@ -178,7 +178,7 @@ bool remote_note_answer(struct remote *remote, int conn, enum status status)
     if (status == STATUS_DENIED) {
         return refresh_login(remote, &files_hash) && files_hash != link->files_hash;
     }
-    if (link->conn->tls == NULL) {
+    if (link->conn->tls == nullptr) {
         return false;
     }
     if (status == STATUS_CLOSING || status == STATUS_QUARANTINED ||
@@ -197,9 +197,9 @@ struct remote_conn *remote_detach(struct remote *remote, int conn)
 {
     remote_lock(remote);
     struct remote_link *link = remote->links[conn];
-    remote->links[conn] = NULL;
+    remote->links[conn] = nullptr;
     remote_unlock();
-    if (link->conn->why_broken != NULL) {
+    if (link->conn->why_broken != nullptr) {
         remote_set_why(remote, link->conn->why_broken);
         remote_move_on(remote, link->epoch, !link->conn->is_given_up);
     }
@@ -247,7 +247,7 @@ void remote_set_why(struct remote *remote, const char *why)
 struct remote_link *remote_link_of(struct remote *remote, int conn)
 {
     fork_lock_take(FORK_LOCK_REMOTE);
-    CHECK(conn >= 0 && (unsigned)conn < remote->link_cap && remote->links[conn] != NULL);
+    CHECK(conn >= 0 && (unsigned)conn < remote->link_cap && remote->links[conn] != nullptr);
     struct remote_link *link = remote->links[conn];
     fork_lock_release(FORK_LOCK_REMOTE);
     return link;
@@ -256,7 +256,7 @@ struct remote_link *remote_link_of(struct remote *remote, int conn)
 void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart)
 {
     remote_lock(remote);
-    remote->moved_ns = io_system()->now(NULL);
+    remote->moved_ns = io_system()->now(nullptr);
     if (epoch == remote->epoch) {
         remote->calm_ns = may_restart ? remote->moved_ns + RESTART_NS : 0;
         search_queue_note_trouble(&remote->queue);
@@ -269,7 +269,7 @@ void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart)
 void remote_suspect(struct remote *remote, uint64_t epoch)
 {
     remote_lock(remote);
-    remote->moved_ns = io_system()->now(NULL);
+    remote->moved_ns = io_system()->now(nullptr);
     if (epoch == remote->epoch) {
         remote->calm_ns = 0;
         search_queue_note_trouble(&remote->queue);
@@ -283,7 +283,7 @@ void remote_suspect(struct remote *remote, uint64_t epoch)
 void remote_note_leader(struct remote *remote, struct remote_link *link, bool has_leader)
 {
     if (has_leader || link->leaderless_ns == 0) {
-        link->leaderless_ns = has_leader ? 0 : io_system()->now(NULL);
+        link->leaderless_ns = has_leader ? 0 : io_system()->now(nullptr);
     }
     remote_lock(remote);
     if (link->epoch == remote->epoch) {
@@ -335,7 +335,7 @@ bool remote_find_leader(struct remote *remote, const struct remote_link *link, u
 bool remote_find_replacement(struct remote *remote, struct remote_link *link, uint64_t until_ns,
                              int cancel_fd)
 {
-    uint64_t began_ns = io_system()->now(NULL);
+    uint64_t began_ns = io_system()->now(nullptr);
     const struct remote_need need = {
         .deadline_ns = until_ns, .cancel_fd = cancel_fd, .rank = link->rank};
     remote_suspect(remote, link->epoch);
@@ -355,7 +355,7 @@ static enum status run_search(struct search *search)
     search->waiter = (struct search_waiter){
         .rank = search->need->rank,
         .takes_idle = search->need->takes_idle,
-        .silent_epoch = search->silent != NULL ? search->silent->epoch : 0,
+        .silent_epoch = search->silent != nullptr ? search->silent->epoch : 0,
     };
     enum status st = STATUS_OK;
     pthread_cleanup_push(on_search_ended, search);
@@ -370,7 +370,7 @@ static void on_search_ended(void *ctx)
     struct remote *remote = search->remote;
     remote_lock(remote);
     bool is_unused = search->waiter.state == SEARCH_WAITER_GIVEN && !search->is_idle;
-    search_queue_leave(&remote->queue, &search->waiter, io_system()->now(NULL));
+    search_queue_leave(&remote->queue, &search->waiter, io_system()->now(nullptr));
     remote_unlock();
     if (is_unused) {
         remote_conn_destroy(remote_detach(remote, search->waiter.conn));
@@ -385,14 +385,14 @@ static enum status search_in_turn(struct search *search)
     struct remote *remote = search->remote;
     struct search_waiter *waiter = &search->waiter;
     const int interrupt_fds[2] = {search->need->cancel_fd,
-                                  search->silent != NULL ? search->silent->conn->fd : 0};
+                                  search->silent != nullptr ? search->silent->conn->fd : 0};
     remote_lock(remote);
-    search_queue_join(&remote->queue, waiter, io_system()->now(NULL));
+    search_queue_join(&remote->queue, waiter, io_system()->now(nullptr));
     remote_unlock();
     while (search_queue_await(&remote->queue, waiter, search->need->deadline_ns, interrupt_fds) ==
            SEARCH_WAITER_SEARCHING) {
         enum status st = search_nodes(search);
-        uint64_t now_ns = io_system()->now(NULL);
+        uint64_t now_ns = io_system()->now(nullptr);
         remote_lock(remote);
         bool stays = st == STATUS_NOT_CONNECTED && now_ns < search->need->deadline_ns &&
                      !search->is_refused &&
@@ -431,16 +431,17 @@ static enum status search_nodes(struct search *search)
     }
     uint64_t files_hash = 0;
     struct dial *dial = unpark_dial(remote);
-    if (dial == NULL && !refresh_login(remote, &files_hash)) {
+    if (dial == nullptr && !refresh_login(remote, &files_hash)) {
         return STATUS_INVALID;
     }
-    dial = dial != NULL ? dial : create_dial(remote, false, search->waiter.is_alone);
+    dial = dial != nullptr ? dial : create_dial(remote, false, search->waiter.is_alone);
     unsigned dialled = dial_count(dial);
     struct dial_result result;
-    const int interrupt_fds[2] = {search->need->cancel_fd, silent != NULL ? silent->conn->fd : 0};
+    const int interrupt_fds[2] = {search->need->cancel_fd,
+                                  silent != nullptr ? silent->conn->fd : 0};
     enum status st = dial_run(dial, deadline_ns, interrupt_fds, &result);
-    uint64_t now_ns = io_system()->now(NULL);
-    bool may_continue = st == STATUS_DEADLINE && (silent == NULL || now_ns >= deadline_ns);
+    uint64_t now_ns = io_system()->now(nullptr);
+    bool may_continue = st == STATUS_DEADLINE && (silent == nullptr || now_ns >= deadline_ns);
     uint64_t new_hash = 0;
     if (st == STATUS_DENIED && refresh_login(remote, &new_hash) && new_hash != files_hash) {
         st = STATUS_NOT_CONNECTED; /* the search may have begun with the old token */
@@ -451,7 +452,7 @@ static enum status search_nodes(struct search *search)
         pause_wide_searches(remote, dial);
     }
     uint64_t pause_ns = remote->crowded_ns > remote->failed_ns ? SEARCH_PAUSE_NS_MAX : 0;
-    struct remote_conn *refused = NULL;
+    struct remote_conn *refused = nullptr;
     if (st == STATUS_OK && has_better_node(search, result.conn, now_ns)) {
         refused = result.conn;
         search->is_refused = true;
@@ -496,7 +497,7 @@ static bool has_better_node(const struct search *search, const struct remote_con
     const struct remote *remote = search->remote;
     const uint64_t *refused_ns = search->need->refused_ns;
     bool may_refuse =
-        refused_ns != NULL && (*refused_ns == 0 || now_ns < *refused_ns + REMOTE_LEADERLESS_NS);
+        refused_ns != nullptr && (*refused_ns == 0 || now_ns < *refused_ns + REMOTE_LEADERLESS_NS);
     bool has_time_to_retry = now_ns + REMOTE_LEADERLESS_NS < search->need->deadline_ns;
     bool is_own_node_well = remote->leaderless_ns == 0 && !remote->target_failed;
     bool has_seen_leader_elsewhere =
@@ -514,9 +515,9 @@ static void accept_result(struct search *search, const struct dial_result *resul
     struct remote *remote = search->remote;
     const struct remote_link *silent = search->silent;
     /* A search from before the silence may end before the node has had time to answer a probe. */
-    bool leaves_silent = silent != NULL ? remote->epoch == silent->epoch
-                                        : remote->epoch == remote->silent_epoch &&
-                                              search->waiter.state_ns >= remote->silent_ns;
+    bool leaves_silent = silent != nullptr ? remote->epoch == silent->epoch
+                                           : remote->epoch == remote->silent_epoch &&
+                                                 search->waiter.state_ns >= remote->silent_ns;
     if (leaves_silent) {
         remote->epoch++; /* behind a load balancer the address stays the same */
     }
@@ -526,7 +527,7 @@ static void accept_result(struct search *search, const struct dial_result *resul
     if (leaves_silent || !is_overtaken || remote->target_failed || remote->leaderless_ns != 0) {
         adopt_node(remote, result);
     }
-    search->conn = add_link(remote, result, silent != NULL);
+    search->conn = add_link(remote, result, silent != nullptr);
     remote->links[search->conn]->rank = search->need->rank;
 }
 
@@ -537,12 +538,12 @@ static void report_found(struct remote *remote, const struct remote_conn *conn)
         .epoch = remote->epoch, .login_ns = UINT64_MAX, .path_ns = remote_conn_path_ns(conn)};
     for (unsigned i = 0; i < remote->link_cap; i++) {
         const struct remote_link *link = remote->links[i];
-        if (link != NULL && link->epoch == remote->epoch) {
+        if (link != nullptr && link->epoch == remote->epoch) {
             find.login_ns = min_u64(find.login_ns, link->login_ns);
             find.conn_count++;
         }
     }
-    search_queue_note_found(&remote->queue, &find, io_system()->now(NULL));
+    search_queue_note_found(&remote->queue, &find, io_system()->now(nullptr));
     note_led(remote, conn);
 }
 
@@ -561,7 +562,7 @@ static int take_spare(struct remote *remote, enum search_lane lane)
     remote_lock(remote);
     for (unsigned i = 0; i < remote->link_cap && conn < 0; i++) {
         struct remote_link *link = remote->links[i];
-        if (link != NULL && link->is_spare &&
+        if (link != nullptr && link->is_spare &&
             (lane == SEARCH_LANE_RENEWAL || link->rank.lane != SEARCH_LANE_RENEWAL)) {
             link->is_spare = false;
             conn = (int)i;
@@ -592,10 +593,10 @@ static bool make_absolute(char path[URL_PATH_LEN_MAX + 1])
     if (path[0] == '\0' || path[0] == '/') {
         return true;
     }
-    char *directory = getcwd(NULL, 0);
-    size_t len = directory != NULL ? strlen(directory) : URL_PATH_LEN_MAX;
+    char *directory = getcwd(nullptr, 0);
+    size_t len = directory != nullptr ? strlen(directory) : URL_PATH_LEN_MAX;
     bool fits = len + 1 + strlen(path) <= URL_PATH_LEN_MAX;
-    if (fits && directory != NULL) {
+    if (fits && directory != nullptr) {
         memmove(path + len + 1, path, strlen(path) + 1);
         memcpy(path, directory, len);
         path[len] = '/';
@@ -629,11 +630,11 @@ static bool refresh_login(struct remote *remote, uint64_t *out_files_hash)
     struct client_login *login = client_login_read(&remote->url, known, why);
     client_login_drop(known);
     remote_lock(remote);
-    bool usable = login != NULL;
+    bool usable = login != nullptr;
     *out_files_hash = usable ? login->files_hash : 0;
     if (!usable) {
         memcpy(remote->why, why, sizeof why);
-    } else if (remote->login == NULL || remote->login->files_hash != login->files_hash) {
+    } else if (remote->login == nullptr || remote->login->files_hash != login->files_hash) {
         struct client_login *old = remote->login;
         remote->login = login;
         login = old;
@@ -649,7 +650,7 @@ static bool refresh_login(struct remote *remote, uint64_t *out_files_hash)
  * the name server is down when the client's node fails. */
 static struct dial *create_dial(struct remote *remote, bool needs_leader, bool may_be_wide)
 {
-    uint64_t now_ns = io_system()->now(NULL);
+    uint64_t now_ns = io_system()->now(nullptr);
     remote_lock(remote);
     struct dial_plan plan = {
         .url = &remote->url,
@@ -678,8 +679,8 @@ static struct dial *unpark_dial(struct remote *remote)
 {
     remote_lock(remote);
     struct dial *dial = remote->parked;
-    remote->parked = NULL;
-    bool old = dial != NULL && io_system()->now(NULL) - remote->parked_ns > PARKED_NS;
+    remote->parked = nullptr;
+    bool old = dial != nullptr && io_system()->now(nullptr) - remote->parked_ns > PARKED_NS;
     if (old && remote->url.node_count > 0) {
         unsigned next = (remote->target.node + 1) % remote->url.node_count;
         remote->target = (struct dial_target){.node = next};
@@ -689,17 +690,17 @@ static struct dial *unpark_dial(struct remote *remote)
     if (old) {
         dial_destroy(dial);
     }
-    return old ? NULL : dial;
+    return old ? nullptr : dial;
 }
 
 /* Takes over *dial, unless a search is parked already. The caller of this function and the next two
  * holds the lock. */
 static void park_dial(struct remote *remote, struct dial **dial)
 {
-    if (remote->parked == NULL) {
+    if (remote->parked == nullptr) {
         remote->parked = *dial;
-        remote->parked_ns = io_system()->now(NULL);
-        *dial = NULL;
+        remote->parked_ns = io_system()->now(nullptr);
+        *dial = nullptr;
     }
 }
 
@@ -709,7 +710,7 @@ static void pause_wide_searches(struct remote *remote, const struct dial *dial)
     if (dial_was_wide(dial)) {
         uint64_t pause_ns = max_u64(2 * remote->wide_pause_ns, WIDE_PAUSE_NS_MIN);
         remote->wide_pause_ns = min_u64(pause_ns, WIDE_PAUSE_NS_MAX);
-        remote->wide_ns = io_system()->now(NULL) + jitter_ns(remote->wide_pause_ns);
+        remote->wide_ns = io_system()->now(nullptr) + jitter_ns(remote->wide_pause_ns);
     }
 }
 
@@ -734,7 +735,7 @@ static void adopt_node(struct remote *remote, const struct dial_result *result)
     if (result->conn->hello.clock_ms != 0) {
         remote->channel.clock_ms = result->conn->hello.clock_ms;
     }
-    set_leaderless(remote, !result->conn->has_leader && result->conn->tls != NULL);
+    set_leaderless(remote, !result->conn->has_leader && result->conn->tls != nullptr);
 }
 
 /* Enters a new connection into the table, and returns its number. The caller holds the lock. A
@@ -742,7 +743,7 @@ static void adopt_node(struct remote *remote, const struct dial_result *result)
 static int add_link(struct remote *remote, const struct dial_result *result, bool is_spare)
 {
     unsigned idx = 0;
-    while (idx < remote->link_cap && remote->links[idx] != NULL) {
+    while (idx < remote->link_cap && remote->links[idx] != nullptr) {
         idx++;
     }
     if (idx == remote->link_cap) {
@@ -776,7 +777,7 @@ static void set_leaderless(struct remote *remote, bool leaderless)
     if (!leaderless) {
         remote->leaderless_ns = 0;
     } else if (remote->leaderless_ns == 0) {
-        remote->leaderless_ns = io_system()->now(NULL);
+        remote->leaderless_ns = io_system()->now(nullptr);
         remote->search_ns = remote->leaderless_ns + REMOTE_LEADERLESS_NS;
     }
 }
@@ -784,7 +785,7 @@ static void set_leaderless(struct remote *remote, bool leaderless)
 /* Returns true if it is time to look for a node with a leader, and schedules the next time. */
 static bool take_search_turn(struct remote *remote)
 {
-    uint64_t now_ns = remote->leaderless_ns != 0 ? io_system()->now(NULL) : 0;
+    uint64_t now_ns = remote->leaderless_ns != 0 ? io_system()->now(nullptr) : 0;
     if (now_ns == 0 || now_ns < remote->search_ns) {
         return false;
     }

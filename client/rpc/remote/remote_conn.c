@@ -44,7 +44,7 @@ struct remote_conn *remote_conn_create(int fd, struct client_tls_session *tls)
     buf_init(&conn->cipher, MESSAGE_LEN_MAX);
     conn->decoder = proto_decoder_create();
     begin_scan(conn);
-    if (tls != NULL) {
+    if (tls != nullptr) {
         decrypt(conn, (struct slice){0});
     }
     return conn;
@@ -52,10 +52,10 @@ struct remote_conn *remote_conn_create(int fd, struct client_tls_session *tls)
 
 void remote_conn_destroy(struct remote_conn *conn)
 {
-    if (conn == NULL) {
+    if (conn == nullptr) {
         return;
     }
-    io_system()->close(NULL, conn->fd, conn->process == process_stamp());
+    io_system()->close(nullptr, conn->fd, conn->process == process_stamp());
     client_tls_session_destroy(conn->tls);
     buf_deinit(&conn->plain);
     buf_deinit(&conn->cipher);
@@ -67,39 +67,39 @@ enum status remote_conn_send(struct remote_conn *conn, struct slice bytes, uint6
                              int cancel_fd)
 {
     const struct io *io = io_system();
-    if (conn->tls == NULL) {
-        return io->send(NULL, conn->fd, bytes, deadline_ns, cancel_fd);
+    if (conn->tls == nullptr) {
+        return io->send(nullptr, conn->fd, bytes, deadline_ns, cancel_fd);
     }
-    for (size_t at = 0; at < bytes.len && conn->why_broken == NULL; at += RECORD_LEN) {
+    for (size_t at = 0; at < bytes.len && conn->why_broken == nullptr; at += RECORD_LEN) {
         struct slice piece = slice_from(bytes.base + at, min_u64(bytes.len - at, RECORD_LEN));
-        uint64_t stall_ns = io->now(NULL) + STALL_NS;
+        uint64_t stall_ns = io->now(nullptr) + STALL_NS;
         buf_clear(&conn->cipher);
         enum status st = client_tls_send(conn->tls, piece, &conn->cipher)
-                             ? io->send(NULL, conn->fd, buf_slice(&conn->cipher),
+                             ? io->send(nullptr, conn->fd, buf_slice(&conn->cipher),
                                         min_u64(deadline_ns, stall_ns), cancel_fd)
                              : STATUS_NOT_CONNECTED;
-        if (st == STATUS_DEADLINE && io->now(NULL) < stall_ns) {
+        if (st == STATUS_DEADLINE && io->now(nullptr) < stall_ns) {
             return st;
         }
         if (st != STATUS_OK) {
             break_conn(conn, st == STATUS_DEADLINE ? "it does not read" : "the connection broke");
         }
     }
-    return conn->why_broken == NULL ? STATUS_OK : STATUS_NOT_CONNECTED;
+    return conn->why_broken == nullptr ? STATUS_OK : STATUS_NOT_CONNECTED;
 }
 
 void remote_conn_send_hello(struct remote_conn *conn, struct slice token)
 {
     struct buf out;
     buf_init(&out, RECORD_LEN);
-    CHECK(buf_reserve(&out, 1024) != NULL); /* one copy of the token, to be wiped */
+    CHECK(buf_reserve(&out, 1024) != nullptr); /* one copy of the token, to be wiped */
     struct proto_request hello = {.id = HELLO_ID, .method = PROTO_METHOD_HELLO, .token = token};
     char host[HOST_NAME_MAX + 1];
     if (token.len > 0) {
         process_introduce(&hello, host);
     }
     proto_encode_request(&hello, &out);
-    conn->hello.sent_ns = io_system()->now(NULL);
+    conn->hello.sent_ns = io_system()->now(nullptr);
     send_own(conn, buf_slice(&out), false);
     explicit_bzero(out.base, out.len);
     buf_deinit(&out);
@@ -113,7 +113,7 @@ void remote_conn_encode_close(struct remote_conn *conn, struct client_channel ch
                                           .timeout_ms = timeout_ms,
                                           .op = {.channel = channel}};
     proto_encode_request(&request, out);
-    conn->close = (struct remote_request){.sent_ns = io_system()->now(NULL)};
+    conn->close = (struct remote_request){.sent_ns = io_system()->now(nullptr)};
     conn->closed_channel = channel.id;
 }
 
@@ -127,7 +127,7 @@ uint64_t remote_conn_path_ns(const struct remote_conn *conn)
 
 bool remote_conn_read(struct remote_conn *conn)
 {
-    if (conn->why_broken != NULL) {
+    if (conn->why_broken != nullptr) {
         return false;
     }
     uint8_t bytes[READ_LEN];
@@ -141,8 +141,8 @@ bool remote_conn_read(struct remote_conn *conn)
         }
         return false;
     }
-    conn->heard_ns = io_system()->now(NULL);
-    if (conn->tls != NULL) {
+    conn->heard_ns = io_system()->now(nullptr);
+    if (conn->tls != nullptr) {
         decrypt(conn, slice_from(bytes, (size_t)len));
     } else {
         buf_append(&conn->plain, bytes, (size_t)len);
@@ -189,7 +189,7 @@ static void decrypt(struct remote_conn *conn, struct slice bytes)
 /* Sends a few bytes without waiting. A socket that has no room even for those is of no use. */
 static void send_own(struct remote_conn *conn, struct slice bytes, bool encrypted)
 {
-    enum status st = encrypted ? io_system()->send(NULL, conn->fd, bytes, 0, 0)
+    enum status st = encrypted ? io_system()->send(nullptr, conn->fd, bytes, 0, 0)
                                : remote_conn_send(conn, bytes, 0, 0);
     if (st != STATUS_OK) {
         break_conn(conn, st == STATUS_DEADLINE ? "it does not read" : "the connection broke");
@@ -286,5 +286,5 @@ static void begin_scan(struct remote_conn *conn)
 
 static void break_conn(struct remote_conn *conn, const char *why)
 {
-    conn->why_broken = conn->why_broken != NULL ? conn->why_broken : why;
+    conn->why_broken = conn->why_broken != nullptr ? conn->why_broken : why;
 }

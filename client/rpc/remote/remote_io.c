@@ -44,18 +44,18 @@ enum io_event remote_await(struct remote *remote, struct remote_link *link,
     const struct io *io = io_system();
     const struct remote_conn *conn = link->conn;
     bool late = false;
-    while (conn->ready_len == 0 && conn->why_broken == NULL &&
+    while (conn->ready_len == 0 && conn->why_broken == nullptr &&
            !(awaited == REMOTE_AWAITED_CLOSE && conn->close.sent_ns == 0) &&
            !(awaited == REMOTE_AWAITED_HELLO && conn->hello.sent_ns == 0)) {
         if (late) {
             return IO_EVENT_TIME;
         }
         enum io_event event =
-            io->await(NULL, conn->fd, cancel_fd, min_u64(until_ns, probe_due_ns(link)));
+            io->await(nullptr, conn->fd, cancel_fd, min_u64(until_ns, probe_due_ns(link)));
         if (event == IO_EVENT_CANCELLED) {
             return event;
         }
-        late = io->now(NULL) >= until_ns;
+        late = io->now(nullptr) >= until_ns;
         if (event == IO_EVENT_READABLE) {
             (void)read_link(remote, link);
         } else if (!late) {
@@ -74,16 +74,17 @@ enum status remote_reuse(struct remote *remote, int conn, const struct remote_ne
         remote_conn_discard(stream); /* the replies to calls that have timed out */
     }
     remote_lock(remote);
-    bool is_chosen = link->epoch == remote->epoch && stream->tls != NULL;
+    bool is_chosen = link->epoch == remote->epoch && stream->tls != nullptr;
     bool is_silent = is_in_doubt(link) || remote->silent_epoch == remote->epoch;
-    bool is_leaderless = remote->leaderless_ns != 0 && io_system()->now(NULL) >= remote->search_ns;
+    bool is_leaderless =
+        remote->leaderless_ns != 0 && io_system()->now(nullptr) >= remote->search_ns;
     remote_unlock();
     if (is_chosen && (is_silent || is_leaderless)) {
         send_probe(link); /* the node may have recovered since */
         if (is_silent) {
             note_silence(link);
         }
-        while (stream->hello.sent_ns != 0 && stream->why_broken == NULL) {
+        while (stream->hello.sent_ns != 0 && stream->why_broken == nullptr) {
             enum io_event event = remote_await(remote, link, REMOTE_AWAITED_HELLO,
                                                need->deadline_ns, need->cancel_fd);
             if (event != IO_EVENT_READABLE) {
@@ -94,8 +95,8 @@ enum status remote_reuse(struct remote *remote, int conn, const struct remote_ne
         }
     }
     remote_conn_discard(stream);
-    return stream->why_broken == NULL && remote_is_current(remote, link) ? STATUS_OK
-                                                                         : STATUS_NOT_CONNECTED;
+    return stream->why_broken == nullptr && remote_is_current(remote, link) ? STATUS_OK
+                                                                            : STATUS_NOT_CONNECTED;
 }
 
 bool remote_give(struct remote *remote, int conn, bool is_last)
@@ -110,7 +111,7 @@ bool remote_give(struct remote *remote, int conn, bool is_last)
                        !search_queue_has_waiters(&remote->queue, SEARCH_LANE_RENEWAL) &&
                        !search_queue_has_waiters(&remote->queue, SEARCH_LANE_CALL);
     bool given = is_sound && !is_reserved &&
-                 search_queue_give(&remote->queue, conn, call_ns, io_system()->now(NULL));
+                 search_queue_give(&remote->queue, conn, call_ns, io_system()->now(nullptr));
     remote_unlock();
     return given;
 }
@@ -119,7 +120,8 @@ void remote_note_overdue(struct remote *remote, int conn)
 {
     struct remote_link *link = remote_link_of(remote, conn);
     const struct remote_conn *stream = link->conn;
-    if (stream->tls != NULL && stream->heard_ns < max_u64(link->sent_ns, stream->hello.sent_ns)) {
+    if (stream->tls != nullptr &&
+        stream->heard_ns < max_u64(link->sent_ns, stream->hello.sent_ns)) {
         send_probe(link);
         note_silence(link);
     }
@@ -130,7 +132,7 @@ static enum status link_send(void *ctx, int conn, struct slice bytes, uint64_t d
 {
     struct remote_link *link = remote_link_of(ctx, conn);
     enum status st = remote_conn_send(link->conn, bytes, deadline_ns, cancel_fd);
-    link->sent_ns = io_system()->now(NULL);
+    link->sent_ns = io_system()->now(nullptr);
     return st;
 }
 
@@ -140,7 +142,7 @@ static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t de
     struct remote_conn *stream = link->conn;
     bool gives_up = deadline_ns != 0 && remote_await(ctx, link, REMOTE_AWAITED_MESSAGE, deadline_ns,
                                                      0) == IO_EVENT_TIME;
-    if (gives_up && stream->tls == NULL) {
+    if (gives_up && stream->tls == nullptr) {
         (void)shutdown(stream->fd, SHUT_RD); /* so that the node settles what it cannot deliver */
     }
     bool more = true;
@@ -150,7 +152,7 @@ static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t de
     if (remote_conn_deliver(stream, in)) {
         return STATUS_OK;
     }
-    bool broken = stream->why_broken != NULL || stream->ready_len > 0;
+    bool broken = stream->why_broken != nullptr || stream->ready_len > 0;
     return broken && !gives_up ? STATUS_NOT_CONNECTED : STATUS_DEADLINE;
 }
 
@@ -162,7 +164,7 @@ static void link_close(void *ctx, int conn, bool ours)
 
 static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns)
 {
-    return conn < 0 ? io_system()->await(NULL, -1, cancel_fd, until_ns)
+    return conn < 0 ? io_system()->await(nullptr, -1, cancel_fd, until_ns)
                     : remote_await(ctx, remote_link_of(ctx, conn), REMOTE_AWAITED_MESSAGE, until_ns,
                                    cancel_fd);
 }
@@ -196,13 +198,13 @@ static bool is_in_doubt(const struct remote_link *link)
 {
     uint64_t probed_ns = link->conn->hello.sent_ns;
     return link->silent_ns != 0 ||
-           (probed_ns != 0 && io_system()->now(NULL) >= probed_ns + PROBE_NS);
+           (probed_ns != 0 && io_system()->now(nullptr) >= probed_ns + PROBE_NS);
 }
 
 static bool stays_leaderless(const struct remote_link *link)
 {
     return link->leaderless_ns != 0 && !link->conn->has_leader &&
-           io_system()->now(NULL) - link->leaderless_ns >= REMOTE_LEADERLESS_NS;
+           io_system()->now(nullptr) - link->leaderless_ns >= REMOTE_LEADERLESS_NS;
 }
 
 /* Sends `hello`, unless one is under way. */
@@ -216,7 +218,7 @@ static void send_probe(struct remote_link *link)
 static void note_silence(struct remote_link *link)
 {
     if (link->silent_ns == 0) {
-        link->silent_ns = io_system()->now(NULL);
+        link->silent_ns = io_system()->now(nullptr);
         link->search_ns = link->silent_ns;
     }
 }
@@ -225,7 +227,7 @@ static void note_silence(struct remote_link *link)
 static uint64_t probe_due_ns(const struct remote_link *link)
 {
     const struct remote_conn *conn = link->conn;
-    if (conn->tls == NULL) {
+    if (conn->tls == nullptr) {
         return UINT64_MAX; /* a unix socket leads to one node only */
     }
     if (link->silent_ns != 0) {

@@ -111,7 +111,7 @@ enum search_waiter_state search_queue_await(struct search_queue *queue,
         bool is_interrupted = sleep_until(waiter, until_ns, interrupt_fds, look_ns);
         fork_lock_take(FORK_LOCK_REMOTE);
         waiter->wake_ns = 0;
-        uint64_t now_ns = io_system()->now(NULL);
+        uint64_t now_ns = io_system()->now(nullptr);
         bool gives_up = is_interrupted || now_ns >= deadline_ns;
         if (gives_up && waiter->state != SEARCH_WAITER_GIVEN) {
             search_queue_leave(queue, waiter, now_ns);
@@ -178,8 +178,8 @@ void search_queue_note_found(struct search_queue *queue, const struct search_fin
         struct search_queue_lane *lane = &queue->lanes[i];
         lane->failed_dials = 0;
         lane->paused_ns = 0;
-        struct list *link = NULL;
-        struct list *after = NULL;
+        struct list *link = nullptr;
+        struct list *after = nullptr;
         LIST_FOR_EACH(link, after, &lane->waiting)
         {
             if (queue->silent_count == 0) {
@@ -212,8 +212,8 @@ void search_queue_note_refusal(struct search_queue *queue, const struct search_w
                                enum status status)
 {
     for (unsigned i = 0; i < SEARCH_LANE_COUNT; i++) {
-        struct list *link = NULL;
-        struct list *after = NULL;
+        struct list *link = nullptr;
+        struct list *after = nullptr;
         LIST_FOR_EACH(link, after, &queue->lanes[i].waiting)
         {
             struct search_waiter *other = waiter_of(link);
@@ -357,7 +357,7 @@ static bool sleep_until(struct search_waiter *waiter, uint64_t until_ns, const i
     }
     bool looks = files[0].fd >= 0 || files[1].fd >= 0;
     for (;;) {
-        uint64_t left_ns = sub_or_zero_u64(until_ns, io_system()->now(NULL));
+        uint64_t left_ns = sub_or_zero_u64(until_ns, io_system()->now(nullptr));
         uint64_t length_ns = min_u64(left_ns, looks ? look_ns : NS_PER_S);
         bool is_woken = await_bell(waiter, length_ns);
         bool is_interrupted = looks && poll(files, 2, 0) > 0;

@@ -33,7 +33,7 @@ bool dashboard_is_internal(struct slice ns)
 json_t *dashboard_json_text(struct slice text)
 {
     json_t *value = json_stringn(text.len > 0 ? (const char *)text.base : "", text.len);
-    if (value != NULL) {
+    if (value != nullptr) {
         return value;
     }
     struct buf valid;
@@ -46,7 +46,7 @@ json_t *dashboard_json_text(struct slice text)
         at += len > 0 ? len : 1;
     }
     value = json_stringn((const char *)valid.base, valid.len);
-    CHECK(value != NULL);
+    CHECK(value != nullptr);
     buf_deinit(&valid);
     return value;
 }
@@ -136,7 +136,7 @@ json_t *dashboard_json_description(struct slice ns, const struct proto_reply *re
     for (uint32_t i = 0; i < description->share_count && !dashboard_hides_holders(ns); i++) {
         dashboard_json_append(shares, json_of_share(&description->shares[i], reply->clock_ms));
     }
-    bool is_leased = reply->lease_count == 1 && reply->leases[0].key.base != NULL;
+    bool is_leased = reply->lease_count == 1 && reply->leases[0].key.base != nullptr;
     json_t *object = json_object();
     dashboard_json_set(object, "lease",
                        is_leased ? dashboard_json_lease(&reply->leases[0], reply->clock_ms)

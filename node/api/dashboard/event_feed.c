@@ -108,13 +108,13 @@ static void on_stream_gone(void *ctx)
     if (!list_empty(&feed->streams)) {
         return;
     }
-    if (feed->why_no_watch == NULL) {
+    if (feed->why_no_watch == nullptr) {
         dispatch_unwatch(feed->dispatch, &feed->watch);
         feed->why_no_watch = "";
     }
     feed->has_changes = false;
     loop_timer_destroy(feed->timer);
-    feed->timer = NULL;
+    feed->timer = nullptr;
 }
 
 static void on_policy(struct access_listener *listener)
@@ -126,7 +126,7 @@ static void on_policy(struct access_listener *listener)
     {
         struct stream *stream = CONTAINER_OF(link, struct stream, link);
         if (access_check_watch(feed->access, http_caller(stream->request), (struct slice){0}) !=
-            NULL) {
+            nullptr) {
             http_stream_end(stream->request);
             on_stream_gone(stream);
         }
@@ -138,7 +138,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     struct event_feed *feed = ctx;
     send_changes(feed);
     const char *why = feed->why_no_watch;
-    if (why != NULL) {
+    if (why != nullptr) {
         start_watch(feed, now_ns);
     }
     if (why != feed->why_no_watch) {
@@ -151,7 +151,7 @@ static void start_watch(struct event_feed *feed, uint64_t now_ns)
     const struct proto_request everything = {.id = 1, .method = PROTO_METHOD_WATCH};
     feed->watch = (struct dispatch_watch){.on_changes = on_changes, .on_end = on_watch_end};
     enum status st = dispatch_watch(feed->dispatch, &feed->watch, &everything, now_ns);
-    feed->why_no_watch = st == STATUS_OK ? NULL : status_text(st);
+    feed->why_no_watch = st == STATUS_OK ? nullptr : status_text(st);
     if (st != STATUS_OK) {
         loop_timer_set(feed->timer, now_ns + ms_to_ns(RETRY_MS));
     }
@@ -194,7 +194,7 @@ static void collect(struct stream *stream, const struct watch_part *part)
         if (!dashboard_is_internal(change->ns) &&
             (reads_all || access_may_read(access, caller, change->ns)) &&
             stream->counts[change->kind]++ < EVENT_FEED_SHOWN_MAX) {
-            stream->shown = stream->shown != NULL ? stream->shown : json_array();
+            stream->shown = stream->shown != nullptr ? stream->shown : json_array();
             dashboard_json_append(stream->shown, dashboard_json_change(change));
         }
     }
@@ -209,7 +209,7 @@ static void send_changes(struct event_feed *feed)
     feed->sent_ns = loop_now_ns(feed->loop);
     for (struct list *link = feed->streams.next; link != &feed->streams; link = link->next) {
         struct stream *stream = CONTAINER_OF(link, struct stream, link);
-        if (stream->shown == NULL) {
+        if (stream->shown == nullptr) {
             continue;
         }
         json_t *counts = json_object();
@@ -223,7 +223,7 @@ static void send_changes(struct event_feed *feed)
         json_t *data = json_object();
         dashboard_json_set(data, "changes", stream->shown);
         dashboard_json_set(data, "counts", counts);
-        stream->shown = NULL;
+        stream->shown = nullptr;
         send_event(stream, "event: changes\ndata: ", data);
     }
 }
@@ -233,8 +233,8 @@ static void send_state(struct event_feed *feed)
     const char *why = feed->why_no_watch;
     for (struct list *link = feed->streams.next; link != &feed->streams; link = link->next) {
         json_t *data = json_object();
-        dashboard_json_set(data, "live", json_boolean(why == NULL));
-        dashboard_json_set(data, "why", json_string(why == NULL ? "" : why));
+        dashboard_json_set(data, "live", json_boolean(why == nullptr));
+        dashboard_json_set(data, "why", json_string(why == nullptr ? "" : why));
         send_event(CONTAINER_OF(link, struct stream, link), "event: state\ndata: ", data);
     }
 }

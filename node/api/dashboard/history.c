@@ -101,7 +101,7 @@ void history_visit(const struct history *history, uint64_t now_ns,
     for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
         cursors[kind] = sub_or_zero_u64(history->kind_counts[kind], HISTORY_CHANGES_MAX);
     }
-    for (const struct stored_change *stored; (stored = next_change(history, cursors)) != NULL;) {
+    for (const struct stored_change *stored; (stored = next_change(history, cursors)) != nullptr;) {
         if (stored->at_ms >= since_ms) {
             visitor->on_change(visitor->ctx, &stored->change,
                                sub_or_zero_u64(now_ms, stored->at_ms));
@@ -124,7 +124,7 @@ static void copy_names(struct stored_change *stored)
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         struct slice *name = names[i];
         CHECK(name->len <= sizeof stored->names - len);
-        if (name->base != NULL) {
+        if (name->base != nullptr) {
             name->base = memcpy(stored->names + len, name->base, name->len);
             len += name->len;
         }
@@ -135,16 +135,16 @@ static void copy_names(struct stored_change *stored)
 static const struct stored_change *next_change(const struct history *history,
                                                uint64_t cursors[KIND_COUNT])
 {
-    const struct stored_change *oldest = NULL;
+    const struct stored_change *oldest = nullptr;
     for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
         const struct stored_change *stored =
             &history->changes[kind][cursors[kind] % HISTORY_CHANGES_MAX];
         if (cursors[kind] < history->kind_counts[kind] &&
-            (oldest == NULL || stored->number < oldest->number)) {
+            (oldest == nullptr || stored->number < oldest->number)) {
             oldest = stored;
         }
     }
-    if (oldest != NULL) {
+    if (oldest != nullptr) {
         cursors[oldest->change.kind]++;
     }
     return oldest;

@@ -141,8 +141,8 @@ void lease_searches_start(struct lease_searches *searches, enum search_kind kind
     search->kind = kind;
     search->names_have_more = true;
     const char *why = read_query(search, request);
-    why = why != NULL ? why : read_cursor(search, request);
-    if (why != NULL) {
+    why = why != nullptr ? why : read_cursor(search, request);
+    if (why != nullptr) {
         http_reply_text(request, 400, why);
         free(search);
         return;
@@ -193,7 +193,7 @@ static const char *read_query(struct search *search, const struct http_request *
         }
         search->limit = (uint32_t)limit;
     }
-    return NULL;
+    return nullptr;
 }
 
 static unsigned count_words(struct slice query)
@@ -238,7 +238,7 @@ static const char *read_cursor(struct search *search, const struct http_request 
         memcpy(search->after, value.base, value.len);
         search->after_len = value.len;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void on_step(void *ctx, uint64_t now_ns)
@@ -345,7 +345,7 @@ static void on_reply(struct dispatch_call *call, const struct proto_reply *reply
 {
     struct search *search = call->ctx;
     enum status st = reply->status;
-    json_t *description = NULL;
+    json_t *description = nullptr;
     if (st == STATUS_OK && search->asked.method == PROTO_METHOD_LIST) {
         (search->kind == SEARCH_KIND_OWNERS ? take_owners : take_leases)(search, reply);
     } else if (st == STATUS_OK && search->asked.method == PROTO_METHOD_QUEUES) {
@@ -358,7 +358,7 @@ static void on_reply(struct dispatch_call *call, const struct proto_reply *reply
     uint64_t now_ns = loop_now_ns(search->searches->loop);
     search->calling = false;
     dispatch_delivered(search->searches->dispatch, call, true, now_ns);
-    if (description != NULL) {
+    if (description != nullptr) {
         dashboard_json_reply(search->request, description);
         search_destroy(search);
     } else if (st == STATUS_OK) {
@@ -374,11 +374,11 @@ static void take_names(struct search *search, const struct proto_reply *reply)
 {
     search->name_idx = 0;
     search->name_count = 0;
-    struct name *name = NULL;
+    struct name *name = nullptr;
     for (uint32_t i = 0; i < reply->field_count; i++) {
         const struct proto_field *field = &reply->fields[i];
         struct violation violation;
-        if (name != NULL && slice_starts_with(field->name, slice_text("leases_"))) {
+        if (name != nullptr && slice_starts_with(field->name, slice_text("leases_"))) {
             name->lease_count += field->number;
         } else if (slice_equal(field->name, slice_text("namespace")) &&
                    search->name_count < PROTO_NAMESPACES_MAX &&
@@ -530,8 +530,8 @@ static bool lease_matches(const struct search *search, const struct lease_view *
     for (size_t at = 0; at < search->query_len;) {
         const uint8_t *word = search->query + at;
         const uint8_t *space = memchr(word, ' ', search->query_len - at);
-        size_t word_len = space != NULL ? (size_t)(space - word) : search->query_len - at;
-        if (memmem(names, len, word, word_len) == NULL) {
+        size_t word_len = space != nullptr ? (size_t)(space - word) : search->query_len - at;
+        if (memmem(names, len, word, word_len) == nullptr) {
             return false;
         }
         at += word_len + 1;
@@ -565,7 +565,7 @@ static size_t copy_folded(uint8_t *out, size_t size, struct slice text)
     if (is_ascii(text)) {
         return len;
     }
-    uint8_t *folded = NULL;
+    uint8_t *folded = nullptr;
     utf8proc_ssize_t folded_len =
         utf8proc_map(text.base, (utf8proc_ssize_t)text.len, &folded, UTF8PROC_CASEFOLD);
     if (folded_len >= 0) { /* a query need not be UTF-8 */

@@ -71,8 +71,8 @@ static json_t *list_members(const struct service_node *node, const struct dispat
     for (uint32_t at = 0; at < fields.count; at += row_len) {
         json_t *member = object_of_fields(&fields.items[at], row_len);
         const char *id = json_string_value(json_object_get(member, "id"));
-        CHECK(id != NULL);
-        bool leaderless = dispatch_peer_is_leaderless(dispatch, strtoull(id, NULL, 16));
+        CHECK(id != nullptr);
+        bool leaderless = dispatch_peer_is_leaderless(dispatch, strtoull(id, nullptr, 16));
         dashboard_json_set(member, "leaderless", json_boolean(leaderless));
         dashboard_json_append(members, member);
     }
@@ -111,7 +111,7 @@ static void on_finding(void *ctx, const struct finding *finding)
                        json_boolean(finding_severity(finding) == FINDING_SEVERITY_OUTAGE));
     dashboard_json_set(object, "what", dashboard_json_text(slice_text(finding->what)));
     dashboard_json_set(object, "advice", dashboard_json_text(slice_text(finding->advice)));
-    if (finding->shown != NULL) {
+    if (finding->shown != nullptr) {
         dashboard_json_set(object, "field", json_string(finding->shown->name));
     }
     dashboard_json_append(ctx, object);

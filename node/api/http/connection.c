@@ -31,11 +31,11 @@ void connection_on_listener(void *ctx)
     bool lacks_memory =
         !client_memory_admits_connection(http->memory,
                                          http->stats.connections * (size_t)CONNECTION_MEMORY_LEN) &&
-        http_oldest(http) != NULL; /* a probe must get in even so */
+        http_oldest(http) != nullptr; /* a probe must get in even so */
     if (http->stats.connections >= http->connections_max || lacks_memory) {
         http_poll(http, &http->listener, 0); /* until connection_free() has made room */
         struct http_request *oldest = http_oldest(http);
-        if (oldest != NULL) {
+        if (oldest != nullptr) {
             http->stats.dropped++;
             request_drop(oldest);
         } else {
@@ -43,7 +43,7 @@ void connection_on_listener(void *ctx)
         }
         return;
     }
-    int fd = accept4(http->listener.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = accept4(http->listener.fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0) {
         open_connection(http, fd);
     } else if (errno != EAGAIN && errno != ECONNABORTED && errno != EINTR) {
@@ -57,25 +57,25 @@ void connection_on_event(void *ctx, struct MHD_Connection *connection, void **so
 {
     struct http *http = ctx;
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
-        CHECK(http->adding != NULL);
+        CHECK(http->adding != nullptr);
         http->adding->connection = connection;
         *socket_ctx = http->adding;
-        http->adding = NULL;
+        http->adding = nullptr;
         return;
     }
     struct http_request *request = *socket_ctx;
     request_end(request);
     close_on_fork_remove(request->socket.fd);
     bool is_dropped = request->state == REQUEST_STATE_DROPPED;
-    bool lingers = !is_dropped && !request->was_read && request->tunnel == NULL;
+    bool lingers = !is_dropped && !request->was_read && request->tunnel == nullptr;
     request_enter(request, REQUEST_STATE_REPLYING);
-    request->connection = NULL;
+    request->connection = nullptr;
     request->socket.fd = lingers ? fcntl(request->socket.fd, F_DUPFD_CLOEXEC, 0) : -1;
     if (request->socket.fd >= 0) {
         close_on_fork_add(request->socket.fd);
         request->client_fd = request->socket.fd;
         connection_linger(request, &request->socket);
-    } else if (is_dropped || request->tunnel == NULL) {
+    } else if (is_dropped || request->tunnel == nullptr) {
         connection_free(request); /* otherwise the tunnel does, after the rest of the reply */
     }
 }
@@ -90,14 +90,14 @@ void connection_linger(struct http_request *request, struct http_socket *socket)
 void connection_free(struct http_request *request)
 {
     struct http *http = request->http;
-    CHECK(request->connection == NULL);
+    CHECK(request->connection == nullptr);
     if (request->socket.fd >= 0) {
         http_poll(http, &request->socket, 0);
         close_on_fork_remove(request->socket.fd);
         (void)shutdown(request->socket.fd, SHUT_RDWR);
         (void)close(request->socket.fd);
     }
-    if (request->tunnel != NULL) {
+    if (request->tunnel != nullptr) {
         tunnel_close(request);
     }
     list_remove(&request->link);
@@ -161,7 +161,7 @@ static bool start_tls(struct http_request *request)
 {
     struct http *http = request->http;
     uint32_t fitting = http->descriptors_max / HTTP_DESCRIPTORS_PER_TLS;
-    if (http->get_tls == NULL ||
+    if (http->get_tls == nullptr ||
         (fitting < http->connections_max && !http_has_room_to_hold(http, fitting))) {
         return false;
     }
@@ -180,11 +180,11 @@ static void hand_over(struct http_request *request)
     http->adding = request;
     if (MHD_add_connection(http->daemon, fd, (const struct sockaddr *)&unused, sizeof unused) ==
             MHD_YES &&
-        http->adding != NULL) {
+        http->adding != nullptr) {
         (void)MHD_run(http->daemon);
     }
-    if (http->adding != NULL) {
-        http->adding = NULL;
+    if (http->adding != nullptr) {
+        http->adding = nullptr;
         close_on_fork_remove(fd);
         request->socket.fd = -1;
         connection_free(request);

@@ -37,7 +37,7 @@ bool head_check(struct http_request *request, const char *target, const char *ve
     }
     const char *prefix = request->http->api.prefix;
     request->path = path_of_target(target, &request->target_host);
-    request->is_api = prefix != NULL && strncmp(request->path, prefix, strlen(prefix)) == 0;
+    request->is_api = prefix != nullptr && strncmp(request->path, prefix, strlen(prefix)) == 0;
     request->route = find_route(request->http, request->path);
     check_head(request, version);
     return true;
@@ -64,7 +64,8 @@ static bool is_head_too_large(const struct http_request *request)
     const union MHD_ConnectionInfo *info =
         MHD_get_connection_info(request->connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
     int field_count = MHD_get_connection_values(
-        request->connection, MHD_HEADER_KIND | MHD_COOKIE_KIND | MHD_GET_ARGUMENT_KIND, NULL, NULL);
+        request->connection, MHD_HEADER_KIND | MHD_COOKIE_KIND | MHD_GET_ARGUMENT_KIND, nullptr,
+        nullptr);
     field_count -= request->has_stand_in ? 1 : 0;
     return info->header_size > HTTP_HEAD_LEN_MAX || field_count > (int)HTTP_FIELDS_MAX;
 }
@@ -104,10 +105,10 @@ static void check_head(struct http_request *request, const char *version)
     /* RFC 9112, 3.2 requires a Host everywhere, but health checks of load balancers often lack it.
      */
     bool needs_host = strcmp(version, MHD_HTTP_VERSION_1_0) != 0 &&
-                      (request->route == NULL || !request->route->is_public);
+                      (request->route == nullptr || !request->route->is_public);
     if (scan.host_count > 1 || (scan.host_count == 0 && needs_host)) {
         scan.mistake = "A request must have one Host header.";
-    } else if (request->target_host.base != NULL &&
+    } else if (request->target_host.base != nullptr &&
                (request->target_host.len == 0 || !is_host(request->target_host))) {
         scan.mistake = "The host in the request's target is malformed.";
     } else if (!request->is_api && (scan.is_chunked || scan.is_unreadable || scan.body_len > 0)) {
@@ -121,7 +122,7 @@ static void check_head(struct http_request *request, const char *version)
     if (!request->is_api && !request->is_head && strcmp(request->method, "GET") != 0) {
         http_reply_header(request, "Allow", "GET, HEAD");
         request_refuse(request, MHD_HTTP_METHOD_NOT_ALLOWED, "Only GET and HEAD are allowed.");
-    } else if (scan.mistake != NULL) {
+    } else if (scan.mistake != nullptr) {
         request_refuse(request, MHD_HTTP_BAD_REQUEST, scan.mistake);
     } else if (scan.body_len > HTTP_UPLOAD_LEN_MAX) {
         request_refuse_upload(request);
@@ -139,7 +140,7 @@ static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char 
         scan->host = text;
         scan->host_count++;
     }
-    if (name[0] == '\0' || strpbrk(name, " \t\r") != NULL || strchr(value, '\r') != NULL) {
+    if (name[0] == '\0' || strpbrk(name, " \t\r") != nullptr || strchr(value, '\r') != nullptr) {
         scan->mistake = "A header is malformed."; /* RFC 9112, 2.2 and 5.1 */
     } else if (is_host_header && !is_host(text)) {
         scan->mistake = "The Host header is malformed.";
@@ -163,7 +164,7 @@ static bool is_host(struct slice text)
 {
     for (size_t i = 0; i < text.len; i++) {
         if (text.base[i] <= ' ' || text.base[i] > '~' ||
-            strchr("\"#/<>?@\\^`{|}", text.base[i]) != NULL) {
+            strchr("\"#/<>?@\\^`{|}", text.base[i]) != nullptr) {
             return false;
         }
     }
@@ -188,11 +189,11 @@ static const struct http_route *find_route(const struct http *http, const char *
             return &http->routes[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct slice header_or_empty(const struct http_request *request, const char *name)
 {
     const char *value = http_header(request, name);
-    return without_trailing_blanks(value != NULL ? value : "");
+    return without_trailing_blanks(value != nullptr ? value : "");
 }

@@ -67,7 +67,7 @@ enum status http_open(struct loop *loop, const struct http_config *config,
         return st;
     }
     http->daemon = start_daemon(http);
-    if (http->daemon == NULL) {
+    if (http->daemon == nullptr) {
         (void)snprintf(out_why, HTTP_WHY_LEN, "libmicrohttpd could not start on %s", http->address);
         (void)close(http->listener.fd);
         free_server(http);
@@ -121,11 +121,12 @@ void http_close(struct http *http, void (*cb)(void *ctx), void *ctx)
     pump_tunnels(&http->timed);
     pump_tunnels(&http->idle);
     struct http_request *request;
-    while ((request = first_of(&http->streams)) != NULL ||
-           (request = first_of(&http->held)) != NULL || (request = http_oldest(http)) != NULL) {
+    while ((request = first_of(&http->streams)) != nullptr ||
+           (request = first_of(&http->held)) != nullptr ||
+           (request = http_oldest(http)) != nullptr) {
         request_drop(request);
     }
-    while ((request = first_of(&http->dropped)) != NULL) {
+    while ((request = first_of(&http->dropped)) != nullptr) {
         list_remove(&request->link);
         request_take_back(request);
     }
@@ -197,7 +198,8 @@ struct http_request *http_oldest(const struct http *http)
     struct http_request *timed = first_of(&http->timed);
     struct http_request *idle = first_of(&http->idle);
     uint64_t longer_ns = (HTTP_IDLE_TIMEOUTS - 1) * http->request_ns;
-    return timed == NULL || (idle != NULL && idle->deadline_ns - longer_ns <= timed->deadline_ns)
+    return timed == nullptr ||
+                   (idle != nullptr && idle->deadline_ns - longer_ns <= timed->deadline_ns)
                ? idle
                : timed;
 }
@@ -234,7 +236,7 @@ static struct MHD_Daemon *start_daemon(struct http *http)
 {
     /* clang-format off */
     return MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET,
-                            0, NULL, NULL, request_on_access, http,
+                            0, nullptr, nullptr, request_on_access, http,
                             MHD_OPTION_CONNECTION_LIMIT, 2 * HTTP_CONNECTIONS_MAX,
                             MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY_LEN,
                             MHD_OPTION_NOTIFY_CONNECTION, connection_on_event, http,
@@ -321,7 +323,7 @@ static void pump_tunnels(struct list *requests)
     LIST_FOR_EACH(link, after, requests)
     {
         struct http_request *request = CONTAINER_OF(link, struct http_request, link);
-        if (request->tunnel != NULL && request->was_served) {
+        if (request->tunnel != nullptr && request->was_served) {
             tunnel_pump(request);
         }
     }
@@ -340,7 +342,7 @@ static void run_routes(struct http *http)
 {
     uint64_t until_ns = loop_clock_ns() + ROUTES_NS_PER_TURN;
     struct list *link;
-    while ((link = list_pop(&http->queue)) != NULL) {
+    while ((link = list_pop(&http->queue)) != nullptr) {
         request_route(CONTAINER_OF(link, struct http_request, queue_link));
         if (loop_clock_ns() >= until_ns) {
             return;
@@ -353,15 +355,16 @@ static void run_routes(struct http *http)
 static void note_progress(struct http *http)
 {
     const struct list *link = list_first(&http->queue);
-    uint64_t next = link != NULL ? CONTAINER_OF_CONST(link, struct http_request, queue_link)->number
-                                 : UINT64_MAX;
+    uint64_t next = link != nullptr
+                        ? CONTAINER_OF_CONST(link, struct http_request, queue_link)->number
+                        : UINT64_MAX;
     if (next <= http->read_number) {
         return;
     }
     http->routed_number = http->read_number;
     if (http->read_number < http->queued_number && has_read_all(http)) {
         http->read_number = http->queued_number;
-        http->routed_number = link == NULL ? http->read_number : http->routed_number;
+        http->routed_number = link == nullptr ? http->read_number : http->routed_number;
     }
 }
 
@@ -376,7 +379,7 @@ static bool has_read_all(const struct http *http)
 static struct http_request *first_of(const struct list *requests)
 {
     struct list *link = list_first(requests);
-    return link == NULL ? NULL : CONTAINER_OF(link, struct http_request, link);
+    return link == nullptr ? nullptr : CONTAINER_OF(link, struct http_request, link);
 }
 
 static uint64_t first_deadline_ns(const struct list *requests)

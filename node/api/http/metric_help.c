@@ -173,7 +173,7 @@ static const struct help_row rows[] = {
 const char *metric_help(const char *name)
 {
     if (strncmp(name, PREFIX, strlen(PREFIX)) != 0) {
-        return NULL;
+        return nullptr;
     }
     if (strncmp(name, WARNING, strlen(WARNING)) == 0) {
         return "1 while this problem stands; `tenure doctor` says what to do.";
@@ -183,5 +183,5 @@ const char *metric_help(const char *name)
             return rows[i].help;
         }
     }
-    return NULL;
+    return nullptr;
 }

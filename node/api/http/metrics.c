@@ -122,7 +122,7 @@ static void format_histogram(const struct field_histogram *histogram, struct buf
 static void format_head(const char *name, const char *type, struct buf *out)
 {
     const char *help = metric_help(name);
-    if (help != NULL) {
+    if (help != nullptr) {
         append_line(out, "# HELP %s %s", name, help);
     }
     append_line(out, "# TYPE %s %s", name, type);

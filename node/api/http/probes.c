@@ -38,10 +38,10 @@ static void on_readyz(void *ctx, struct http_request *request)
     const char *why = why_not_ready(&status, request);
     char text[LINE_LEN];
     (void)snprintf(text, sizeof text, "%s%.400s\nrole=%.16s read=%s write=%s",
-                   why == NULL ? "ready" : "not ready: ", why == NULL ? "" : why,
+                   why == nullptr ? "ready" : "not ready: ", why == nullptr ? "" : why,
                    field_text(&status, "role"), yes_or_no(&status, "read"),
                    yes_or_no(&status, "write"));
-    http_reply_text(request, why == NULL ? 200 : 503, text);
+    http_reply_text(request, why == nullptr ? 200 : 503, text);
     fields_deinit(&status);
 }
 
@@ -58,7 +58,7 @@ static const char *why_not_ready(const struct fields *status, const struct http_
         return votes ? "the change of voters is not complete yet, or this voter's disk has paused"
                      : "this node is not a voter";
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_asked(const struct http_request *request, const char *name)

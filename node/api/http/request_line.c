@@ -22,32 +22,32 @@ void *request_line_on_target(void *ctx, const char *target, struct MHD_Connectio
     (void)ctx;
     struct http_request *request = request_of(connection);
     request->has_stand_in = add_stand_in(connection, target);
-    request->query = NULL;
+    request->query = nullptr;
     const union {
         const char *given;
         char *writable; /* the target is in the connection's buffer, which may be changed */
     } line = {.given = target};
     char *mark = strchr(line.writable, '?');
-    if (mark != NULL) {
+    if (mark != nullptr) {
         request->query = mark + 1;
         request->query_first = mark[1];
         mark[1] = '\0';
     }
-    return NULL;
+    return nullptr;
 }
 
 bool request_line_add_query(struct http_request *request)
 {
     char *rest = request->query;
-    request->query = NULL;
-    if (rest != NULL) {
+    request->query = nullptr;
+    if (rest != nullptr) {
         rest[0] = request->query_first;
     }
-    while (rest != NULL && rest[0] != '\0') {
+    while (rest != nullptr && rest[0] != '\0') {
         char *value = strsep(&rest, "&");
         char *name = strsep(&value, "=");
         size_t name_len = decode(name);
-        size_t value_len = value != NULL ? decode(value) : 0;
+        size_t value_len = value != nullptr ? decode(value) : 0;
         if (MHD_set_connection_value_n(request->connection, MHD_GET_ARGUMENT_KIND, name, name_len,
                                        value, value_len) != MHD_YES) {
             return false;
@@ -90,7 +90,7 @@ static size_t decode(char *text)
             next = ' ';
         } else if (next == '%' && isxdigit((uint8_t)at[1]) && isxdigit((uint8_t)at[2])) {
             const char digits[] = {at[1], at[2], '\0'};
-            next = (char)strtoul(digits, NULL, 16);
+            next = (char)strtoul(digits, nullptr, 16);
             at += 2;
         }
         text[len++] = next;

@@ -25,7 +25,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max);
 
 bool http_stream_open(struct http_request *request, const struct http_callbacks *callbacks)
 {
-    CHECK(callbacks->on_gone != NULL);
+    CHECK(callbacks->on_gone != nullptr);
     if (request->is_head || request->state == REQUEST_STATE_DROPPED) {
         http_reply(request, &(struct http_reply){.code = MHD_HTTP_OK, .type = TYPE_EVENTS});
         return false;
@@ -41,8 +41,8 @@ bool http_stream_open(struct http_request *request, const struct http_callbacks 
     request->ping_len = 0;
     request_enter(request, REQUEST_STATE_STREAMING);
     struct MHD_Response *response =
-        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, BLOCK_LEN, on_read, request, NULL);
-    CHECK(response != NULL);
+        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, BLOCK_LEN, on_read, request, nullptr);
+    CHECK(response != nullptr);
     CHECK(MHD_add_response_header(response, "X-Accel-Buffering", "no") == MHD_YES); /* for nginx */
     request_respond(request, response, MHD_HTTP_OK, TYPE_EVENTS);
     return true;
@@ -148,7 +148,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max)
     request->has_sent = true;
     size_t ping_len = min_u64(request->ping_len, len);
     request->ping_len -= ping_len;
-    if (request->callbacks.on_sent != NULL && len > ping_len) {
+    if (request->callbacks.on_sent != nullptr && len > ping_len) {
         request->callbacks.on_sent(request->callbacks.ctx, len - ping_len);
     }
     return (ssize_t)len;

@@ -81,7 +81,7 @@ void tunnel_pump(void *ctx)
 
 bool http_tls_has_ended(const struct http_request *request)
 {
-    return request->tunnel != NULL && request->tunnel->client.has_ended;
+    return request->tunnel != nullptr && request->tunnel->client.has_ended;
 }
 
 void tunnel_close(struct http_request *request)
@@ -91,7 +91,7 @@ void tunnel_close(struct http_request *request)
     side_close(request->http, &tunnel->server);
     server_tls_session_destroy(tunnel->session);
     free(tunnel);
-    request->tunnel = NULL;
+    request->tunnel = nullptr;
 }
 
 /* Decrypts one piece from the client, and passes the end of its input on. Returns false if TLS has
@@ -100,7 +100,7 @@ static bool pump_requests(struct tunnel *tunnel)
 {
     struct side *client = &tunnel->client;
     struct side *server = &tunnel->server;
-    const char *why = NULL;
+    const char *why = nullptr;
     if (!client->has_ended && server->output.len == 0 && client->output.len == 0) {
         uint8_t piece[PIECE_LEN];
         struct slice bytes = side_read(client, piece);
@@ -109,7 +109,7 @@ static bool pump_requests(struct tunnel *tunnel)
             client->has_ended = true;
         }
     }
-    if (why != NULL) {
+    if (why != nullptr) {
         (void)side_write(client); /* the alert */
         return false;
     }

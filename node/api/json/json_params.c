@@ -79,12 +79,12 @@ const struct json_param *json_params_of_element(const struct json_param *param)
 
 const struct json_param *json_param_find(const struct json_param *table, struct slice name)
 {
-    for (const struct json_param *param = table; param->name != NULL; param++) {
+    for (const struct json_param *param = table; param->name != nullptr; param++) {
         if (slice_equal(name, slice_text(param->name))) {
             return param;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool json_api_serves(enum proto_method method)

@@ -23,7 +23,7 @@ void json_read_order_deinit(struct json_call *call)
 {
     list_remove(&call->read_order.link);
     loop_timer_destroy(call->read_order.timer);
-    for (struct list *link; (link = list_pop(&call->read_order.reads)) != NULL;) {
+    for (struct list *link; (link = list_pop(&call->read_order.reads)) != nullptr;) {
         loop_timer_set(CONTAINER_OF(link, struct json_read_order, link)->timer,
                        loop_now_ns(call->api->config.loop));
     }
@@ -67,7 +67,7 @@ static void on_read_timer(void *ctx, uint64_t now_ns)
     }
     struct json_call *write = find_hung_up_write(call);
     list_remove(&order->link);
-    if (write != NULL && call->timeout_ms > 0) {
+    if (write != nullptr && call->timeout_ms > 0) {
         list_append(&write->read_order.reads, &order->link);
         loop_timer_set(order->timer, order->deadline_ns);
     } else {
@@ -86,7 +86,7 @@ static struct json_call *find_hung_up_write(const struct json_call *read)
             return write;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns one bit for each key, chosen by its hash. An operation without keys may concern any. */

@@ -81,7 +81,7 @@ static void write_message(struct buf *message, struct buf *out)
 {
     msgpack_unpacked unpacked;
     msgpack_unpacked_init(&unpacked);
-    CHECK(msgpack_unpack_next(&unpacked, (const char *)message->base, message->len, NULL) ==
+    CHECK(msgpack_unpack_next(&unpacked, (const char *)message->base, message->len, nullptr) ==
           MSGPACK_UNPACK_SUCCESS);
     const msgpack_object *elements = unpacked.data.via.array.ptr;
     msgpack_object map = elements[elements[2].type == MSGPACK_OBJECT_MAP ? 2 : 3];
@@ -163,7 +163,7 @@ static void write_bytes(struct slice name, struct slice bytes, struct buf *out)
     write_literal("\"", out);
     size_t room = 2 * bytes.len + 4;
     char *text = (char *)buf_reserve(out, room);
-    if (text == NULL) {
+    if (text == nullptr) {
         return; /* the caller sees that `out` has overflown */
     }
     if (is_hex) {

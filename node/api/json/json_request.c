@@ -44,18 +44,18 @@ bool json_query_add(void *ctx, struct slice name, struct slice value)
         return true; /* as after a trailing & */
     }
     const struct json_param *param = json_param_find(json_params(), name);
-    query->params = query->params != NULL ? query->params : json_object();
-    if (param == NULL) {
+    query->params = query->params != nullptr ? query->params : json_object();
+    if (param == nullptr) {
         violation_set(&query->violation, "parameters", name, RULE_UNKNOWN);
     } else if (param->type == JSON_PARAM_TYPE_ARRAY) {
         violation_set_text(&query->violation, param->name, "in the URL",
                            "must be an array in the body of a POST");
-    } else if (json_object_get(query->params, param->name) != NULL) {
+    } else if (json_object_get(query->params, param->name) != nullptr) {
         violation_set_text(&query->violation, param->name, "twice", "must be named once");
     } else {
         CHECK(json_object_set_new(query->params, param->name, query_value(param, value)) == 0);
     }
-    return query->violation.field == NULL;
+    return query->violation.field == nullptr;
 }
 
 void json_query_resume(struct json_query *query, struct slice from)
@@ -68,11 +68,11 @@ enum status json_request_of_query(enum proto_method method, struct json_query *q
                                   struct buf *out, struct violation *out_violation)
 {
     *out_violation = query->violation;
-    enum status st = query->violation.field != NULL
+    enum status st = query->violation.field != nullptr
                          ? STATUS_INVALID
                          : pack_request(method, query->params, out, out_violation);
     json_decref(query->params);
-    query->params = NULL;
+    query->params = nullptr;
     return st;
 }
 
@@ -90,8 +90,8 @@ enum status json_request_of_body(enum proto_method method, struct slice body, st
     if (json_is_object(params)) {
         st = pack_request(method, params, out, out_violation);
     } else {
-        violation_set(out_violation, "body", slice_text(params == NULL ? error.text : "an array"),
-                      RULE_BODY);
+        violation_set(out_violation, "body",
+                      slice_text(params == nullptr ? error.text : "an array"), RULE_BODY);
     }
     json_decref(params);
     return st;
@@ -126,11 +126,11 @@ static enum status pack_request(enum proto_method method, json_t *params, struct
     (void)msgpack_pack_uint64(packer, 1); /* its id */
     pack_text(packer, slice_text(proto_method_name(method)));
     pack_map(packer, params);
-    for (void *pair = json_object_iter(params); pair != NULL;
+    for (void *pair = json_object_iter(params); pair != nullptr;
          pair = json_object_iter_next(params, pair)) {
         const struct json_param *param = pack_name(&translation, json_params(), pair);
         const json_t *value = json_object_iter_value(pair);
-        if (param == NULL) {
+        if (param == nullptr) {
             return STATUS_INVALID;
         }
         bool is_array = param->type == JSON_PARAM_TYPE_ARRAY && json_is_array(value);
@@ -146,7 +146,7 @@ static enum status pack_request(enum proto_method method, json_t *params, struct
  * caller has failed to fill in. */
 static void pack_map(msgpack_packer *packer, json_t *object)
 {
-    for (const struct json_param *param = json_params(); param->name != NULL; param++) {
+    for (const struct json_param *param = json_params(); param->name != nullptr; param++) {
         if (param->type == JSON_PARAM_TYPE_BASE64 &&
             json_is_null(json_object_get(object, param->name))) {
             CHECK(json_object_del(object, param->name) == 0);
@@ -167,10 +167,11 @@ static bool pack_array(struct translation *translation, const struct json_param 
             continue;
         }
         pack_map(&translation->packer, element);
-        for (void *pair = json_object_iter(element); pair != NULL;
+        for (void *pair = json_object_iter(element); pair != nullptr;
              pair = json_object_iter_next(element, pair)) {
             const struct json_param *member = pack_name(translation, table, pair);
-            if (member == NULL || !pack_value(translation, member, json_object_iter_value(pair))) {
+            if (member == nullptr ||
+                !pack_value(translation, member, json_object_iter_value(pair))) {
                 return false;
             }
         }
@@ -185,7 +186,7 @@ static const struct json_param *pack_name(struct translation *translation,
 {
     struct slice name = slice_text(json_object_iter_key(pair));
     const struct json_param *param = json_param_find(table, name);
-    if (param == NULL) {
+    if (param == nullptr) {
         violation_set(translation->violation, "parameters", name, RULE_UNKNOWN);
     } else {
         pack_text(&translation->packer, slice_text(param->wire_name));
@@ -197,21 +198,21 @@ static bool pack_value(struct translation *translation, const struct json_param 
                        const json_t *value)
 {
     struct slice text = slice_from(json_string_value(value), json_string_length(value));
-    const char *rule = NULL;
+    const char *rule = nullptr;
     uint64_t number = 0;
     if (param->type == JSON_PARAM_TYPE_DIGITS) {
-        rule = decimal_parse_strict(text, &number) ? NULL : RULE_DIGITS;
+        rule = decimal_parse_strict(text, &number) ? nullptr : RULE_DIGITS;
         (void)msgpack_pack_uint64(&translation->packer, number);
     } else if (param->type != JSON_PARAM_TYPE_BASE64 && param->type != JSON_PARAM_TYPE_HEX) {
         pack_plain(&translation->packer, value);
-    } else if (text.base == NULL || !pack_bytes(&translation->packer, param->type, text)) {
+    } else if (text.base == nullptr || !pack_bytes(&translation->packer, param->type, text)) {
         rule = param->type == JSON_PARAM_TYPE_HEX ? PROTO_RULE_FROM : RULE_BASE64;
     }
-    if (rule != NULL) {
+    if (rule != nullptr) {
         violation_set(translation->violation, param->name,
-                      text.base != NULL ? text : slice_text("not a string"), rule);
+                      text.base != nullptr ? text : slice_text("not a string"), rule);
     }
-    return rule == NULL;
+    return rule == nullptr;
 }
 
 /* Decodes base64 or hexadecimal digits, and writes the bytes. Returns false if `text` is neither.
@@ -222,8 +223,8 @@ static bool pack_bytes(msgpack_packer *packer, enum json_param_type type, struct
     const char *digits = (const char *)text.base;
     size_t len = 0;
     int error = type == JSON_PARAM_TYPE_HEX
-                    ? sodium_hex2bin(bytes, text.len, digits, text.len, NULL, &len, NULL)
-                    : sodium_base642bin(bytes, text.len, digits, text.len, NULL, &len, NULL,
+                    ? sodium_hex2bin(bytes, text.len, digits, text.len, nullptr, &len, nullptr)
+                    : sodium_base642bin(bytes, text.len, digits, text.len, nullptr, &len, nullptr,
                                         sodium_base64_VARIANT_ORIGINAL);
     if (error == 0) {
         (void)msgpack_pack_bin(packer, len);

@@ -42,7 +42,7 @@ void json_stream_watch(struct json_call *call)
     enum status st = start_watch(call, &call->request);
     if (st != STATUS_OK) {
         if (!start_later(call, st)) {
-            json_call_fail(call, st, NULL);
+            json_call_fail(call, st, nullptr);
         }
         return;
     }
@@ -64,14 +64,14 @@ enum status json_stream_observe(struct json_call *call, const struct proto_reply
     }
     const struct lease_view *lease = &reply->leases[0];
     uint64_t hash =
-        lease->key.base != NULL ? hash64(lease->token, lease->meta.base, lease->meta.len) : 0;
+        lease->key.base != nullptr ? hash64(lease->token, lease->meta.base, lease->meta.len) : 0;
     if (!stream->is_open || hash != stream->lease_sent) {
         struct proto_reply full = *reply;
         full.method = call->request.method;
         struct buf json;
         buf_init(&json, HTTP_BACKLOG_LEN_MAX);
         json_reply_write(&full, &json);
-        (void)send_event(call, "lease", NULL, buf_slice(&json));
+        (void)send_event(call, "lease", nullptr, buf_slice(&json));
         buf_deinit(&json);
         stream->lease_sent = hash;
     }
@@ -81,7 +81,7 @@ enum status json_stream_observe(struct json_call *call, const struct proto_reply
 
 void json_stream_end(struct json_call *call, struct slice json)
 {
-    (void)send_event(call, "end", NULL, json);
+    (void)send_event(call, "end", nullptr, json);
     http_stream_end(call->http);
 }
 
@@ -91,7 +91,7 @@ void json_stream_deinit(struct json_call *call)
     if (stream->is_watching) {
         dispatch_unwatch(call->api->config.dispatch, &stream->watch);
     }
-    if (stream->timer != NULL) {
+    if (stream->timer != nullptr) {
         access_unlisten(&stream->listener);
         loop_timer_destroy(stream->timer);
     }
@@ -101,7 +101,7 @@ static enum status start_watch(struct json_call *call, const struct proto_reques
 {
     const struct json_api_config *config = &call->api->config;
     struct json_stream *stream = &call->stream;
-    if (stream->timer == NULL) {
+    if (stream->timer == nullptr) {
         stream->timer = loop_timer_create(config->loop, on_timer, call);
         stream->listener.on_change = on_policy;
         access_listen(config->access, &stream->listener);
@@ -190,7 +190,7 @@ static void on_policy(struct access_listener *listener)
     struct json_call *call = CONTAINER_OF(listener, struct json_call, stream.listener);
     const char *why =
         access_check_watch(call->api->config.access, &call->caller, call->request.op.ns);
-    if (why != NULL) {
+    if (why != nullptr) {
         json_call_fail(call, STATUS_DENIED, why);
     }
 }
@@ -198,7 +198,7 @@ static void on_policy(struct access_listener *listener)
 static void on_timer(void *ctx, uint64_t now_ns)
 {
     struct json_call *call = ctx;
-    if (call->http == NULL) {
+    if (call->http == nullptr) {
         json_call_free(call);
     } else if (!call->observes && call->stream.start_by_ns != 0) {
         json_stream_watch(call);
@@ -231,24 +231,25 @@ static void check_watch(struct json_call *call, uint64_t now_ns)
 static void wake(struct json_call *call, uint64_t after_ns)
 {
     uint64_t now_ns = loop_now_ns(call->api->config.loop);
-    loop_timer_set(call->stream.timer, now_ns + (call->http != NULL ? after_ns : 0));
+    loop_timer_set(call->stream.timer, now_ns + (call->http != nullptr ? after_ns : 0));
 }
 
 /* Queues an event whose data is the line `json`, and returns its length. `id` may be NULL. */
 static size_t send_event(struct json_call *call, const char *name, const char *id,
                          struct slice json)
 {
-    const struct http_callbacks callbacks = {call, json_call_free, call->observes ? NULL : on_sent};
-    if (call->http == NULL ||
+    const struct http_callbacks callbacks = {call, json_call_free,
+                                             call->observes ? nullptr : on_sent};
+    if (call->http == nullptr ||
         (!call->stream.is_open && !http_stream_open(call->http, &callbacks))) {
-        call->http = NULL;
+        call->http = nullptr;
         wake(call, 0);
         return 0;
     }
     call->stream.is_open = true;
     char head[2 * WATCH_POSITION_LEN + 64];
-    int len = snprintf(head, sizeof head, "event: %s%s%s\ndata: ", name, id != NULL ? "\nid: " : "",
-                       id != NULL ? id : "");
+    int len = snprintf(head, sizeof head, "event: %s%s%s\ndata: ", name,
+                       id != nullptr ? "\nid: " : "", id != nullptr ? id : "");
     http_stream_write(call->http, slice_text(head));
     http_stream_write(call->http, json);
     http_stream_write(call->http, slice_text("\n"));

@@ -142,7 +142,7 @@ static json_t *response(const char *description, const char *media_type, json_t 
 static json_t *query_of(enum proto_method method)
 {
     json_t *query = json_array();
-    for (const struct json_param *param = json_params(); param->name != NULL; param++) {
+    for (const struct json_param *param = json_params(); param->name != nullptr; param++) {
         if (uses(method, param) && param->type != JSON_PARAM_TYPE_ARRAY) {
             json_t *one = json_pack("{ss ss sb so}", "name", param->name, "in", "query", "required",
                                     param->id == PROTO_PARAM_KEY, "schema", schema_of(param));
@@ -156,7 +156,7 @@ static json_t *body_of(enum proto_method method)
 {
     json_t *body =
         json_pack("{ss sb s{}}", "type", "object", "additionalProperties", false, "properties");
-    for (const struct json_param *param = json_params(); param->name != NULL; param++) {
+    for (const struct json_param *param = json_params(); param->name != nullptr; param++) {
         if (uses(method, param)) {
             openapi_set(json_object_get(body, "properties"), param->name, schema_of(param));
             if (is_required(method, param)) {
@@ -172,7 +172,7 @@ static json_t *element_of(const struct json_param *array)
 {
     json_t *element = json_pack("{ss sb s[s] s{}}", "type", "object", "additionalProperties", false,
                                 "required", "key", "properties");
-    for (const struct json_param *param = json_params_of_element(array); param->name != NULL;
+    for (const struct json_param *param = json_params_of_element(array); param->name != nullptr;
          param++) {
         openapi_set(json_object_get(element, "properties"), param->name, schema_of(param));
     }

@@ -115,7 +115,7 @@ void openapi_set(json_t *object, const char *name, json_t *value)
 
 void openapi_append(json_t *object, const char *name, json_t *value)
 {
-    if (json_object_get(object, name) == NULL) {
+    if (json_object_get(object, name) == nullptr) {
         openapi_set(object, name, json_array());
     }
     CHECK(json_array_append_new(json_object_get(object, name), value) == 0);
@@ -150,5 +150,5 @@ static json_t *single_type(const char *type)
         return json_pack("{ss ss}", "type", "string", "format", "byte");
     }
     return json_pack("{ss ss*}", "type", type, "format",
-                     strcmp(type, "integer") == 0 ? "int64" : NULL);
+                     strcmp(type, "integer") == 0 ? "int64" : nullptr);
 }

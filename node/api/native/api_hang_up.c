@@ -31,7 +31,7 @@ void api_find_hang_ups(struct api *api)
     api->turn_messages = 0;
     if (api->has_socket_input) {
         port_find_hang_ups(api->port);
-        if (api->find_direct_hang_ups != NULL) {
+        if (api->find_direct_hang_ups != nullptr) {
             api->find_direct_hang_ups(api->direct_ctx);
         }
     }
@@ -76,7 +76,7 @@ void api_conn_on_closing(struct port_client *client)
 
 void api_end_hung_up(struct api *api)
 {
-    for (struct list *link; (link = list_first(&api->hung_up)) != NULL;) {
+    for (struct list *link; (link = list_first(&api->hung_up)) != nullptr;) {
         end_conn(CONTAINER_OF(link, struct api_conn, hung_up));
         loop_turn_again(api->loop); /* so that the dispatcher settles the calls */
     }

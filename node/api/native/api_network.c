@@ -32,7 +32,7 @@ void api_listen(struct api *api, const struct api_network *network)
         .on_closed = api_conn_on_closed,
         .on_listening = on_network_listening,
     };
-    CHECK(api->network == NULL && network->connections_max < network->descriptors);
+    CHECK(api->network == nullptr && network->connections_max < network->descriptors);
     api->logins_max = network->connections_max;
     api->port_count++;
     api->network = port_open(&(struct port_config){
@@ -69,7 +69,7 @@ void api_conn_note_login(struct api_conn *conn)
 
 void api_log_out_revoked(struct api *api, const struct access *access)
 {
-    if (api->network == NULL) {
+    if (api->network == nullptr) {
         return;
     }
     struct list *link;
@@ -87,7 +87,7 @@ void api_log_out_revoked(struct api *api, const struct access *access)
 
 void api_close_network_clients(struct api *api)
 {
-    if (api->network == NULL) {
+    if (api->network == nullptr) {
         return;
     }
     struct list *link;

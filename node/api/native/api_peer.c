@@ -61,17 +61,17 @@ bool api_peer_read(int fd, const char *path, uint32_t overflow_uid, struct api_p
 static uint64_t sum_column(const char *path, unsigned column, uint64_t if_missing)
 {
     FILE *file = fopen(path, "re");
-    if (file == NULL) {
+    if (file == nullptr) {
         return if_missing;
     }
     uint64_t sum = 0;
     char line[64];
-    while (fgets(line, sizeof line, file) != NULL) {
+    while (fgets(line, sizeof line, file) != nullptr) {
         char *at = line;
         for (unsigned i = 0; i < column; i++) {
             (void)strtoull(at, &at, 10);
         }
-        sum += strtoull(at, NULL, 10);
+        sum += strtoull(at, nullptr, 10);
     }
     (void)fclose(file);
     return sum;
@@ -92,7 +92,7 @@ static bool is_own_user(int fd, pid_t pid, const char *path)
     if (getsockopt(fd, SOL_SOCKET, SO_PEERPIDFD, &pidfd, &len) != 0) {
         return errno == ENOPROTOOPT && kill(pid, 0) == 0;
     }
-    bool own = syscall(SYS_pidfd_send_signal, pidfd, 0, NULL, 0) == 0;
+    bool own = syscall(SYS_pidfd_send_signal, pidfd, 0, nullptr, 0) == 0;
     (void)close(pidfd);
     return own;
 }

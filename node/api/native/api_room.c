@@ -39,15 +39,15 @@ void api_conn_note_large(struct api_conn *conn, struct slice bytes)
 {
     conn->is_urgent = proto_request_begins(bytes, PROTO_METHOD_RENEW) ||
                       proto_request_begins(bytes, PROTO_METHOD_RELEASE);
-    if (conn->client.conn != NULL) {
+    if (conn->client.conn != nullptr) {
         conn_set_urgent(conn->client.conn, conn->is_urgent);
     }
 }
 
 void api_start_large(struct api *api)
 {
-    for (struct api_conn *conn; (conn = first_large(api)) != NULL;) {
-        if (conn->client.conn == NULL) {
+    for (struct api_conn *conn; (conn = first_large(api)) != nullptr;) {
+        if (conn->client.conn == nullptr) {
             return; /* an in-process connection asks again in every turn */
         }
         uint64_t messages = api->stats.messages;
@@ -76,6 +76,6 @@ static bool may_start_small(const struct api_conn *conn, size_t len)
 static struct api_conn *first_large(const struct api *api)
 {
     struct list *link = list_first(&api->large_urgent);
-    link = link != NULL ? link : list_first(&api->large_other);
-    return link != NULL ? CONTAINER_OF(link, struct api_conn, large) : NULL;
+    link = link != nullptr ? link : list_first(&api->large_other);
+    return link != nullptr ? CONTAINER_OF(link, struct api_conn, large) : nullptr;
 }

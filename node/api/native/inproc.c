@@ -180,7 +180,7 @@ struct inproc *inproc_create(struct loop *loop, struct api *api)
     direct->api = api;
     direct->process = process_stamp();
     buf_init(&direct->taken, MESSAGE_LEN_MAX);
-    CHECK(pthread_mutex_init(&direct->mutex, NULL) == 0);
+    CHECK(pthread_mutex_init(&direct->mutex, nullptr) == 0);
     list_init(&direct->rung);
     list_init(&direct->left);
     list_init(&direct->waiting);
@@ -197,14 +197,15 @@ void inproc_end(struct inproc *direct, enum status why)
     bool again = direct->end != STATUS_OK;
     direct->end = why;
     for (unsigned i = 0; i < INPROC_CONNS_MAX && !again; i++) {
-        if (direct->conns[i] != NULL) {
+        if (direct->conns[i] != nullptr) {
             direct->conns[i]->ended = true;
             wake(direct->conns[i], direct->conns[i]->reply_fd);
         }
     }
     struct list *link;
-    while ((link = list_pop(&direct->rung)) != NULL || (link = list_pop(&direct->left)) != NULL ||
-           (link = list_pop(&direct->waiting)) != NULL) {
+    while ((link = list_pop(&direct->rung)) != nullptr ||
+           (link = list_pop(&direct->left)) != nullptr ||
+           (link = list_pop(&direct->waiting)) != nullptr) {
         struct direct_conn *conn = CONTAINER_OF(link, struct direct_conn, link);
         if (conn->left && !conn->bound) {
             conn_destroy(conn);
@@ -215,7 +216,7 @@ void inproc_end(struct inproc *direct, enum status why)
 
 void inproc_detach(struct inproc *direct)
 {
-    uv_close((uv_handle_t *)&direct->bell, NULL);
+    uv_close((uv_handle_t *)&direct->bell, nullptr);
 }
 
 void inproc_destroy(struct inproc *direct)
@@ -234,11 +235,11 @@ static enum status direct_connect(void *ctx, const char *path, int *out_conn)
 {
     struct inproc *direct = ctx;
     if (process_stamp() != direct->process) {
-        return io_system()->connect(NULL, path, out_conn);
+        return io_system()->connect(nullptr, path, out_conn);
     }
     (void)pthread_mutex_lock(&direct->mutex);
     unsigned number = 0;
-    while (number < INPROC_CONNS_MAX && direct->conns[number] != NULL) {
+    while (number < INPROC_CONNS_MAX && direct->conns[number] != nullptr) {
         number++;
     }
     enum status end = direct->end;
@@ -251,7 +252,7 @@ static enum status direct_connect(void *ctx, const char *path, int *out_conn)
         return end;
     }
     if (number == INPROC_CONNS_MAX) {
-        return io_system()->connect(NULL, path, out_conn);
+        return io_system()->connect(nullptr, path, out_conn);
     }
     *out_conn = CONN_BASE + (int)number;
     return STATUS_OK;
@@ -261,7 +262,7 @@ static enum status direct_send(void *ctx, int number, struct slice bytes, uint64
                                int cancel_fd)
 {
     if (number < CONN_BASE) {
-        return io_system()->send(NULL, number, bytes, deadline_ns, cancel_fd);
+        return io_system()->send(nullptr, number, bytes, deadline_ns, cancel_fd);
     }
     struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
@@ -281,7 +282,7 @@ static enum status direct_send(void *ctx, int number, struct slice bytes, uint64
 static enum status direct_receive(void *ctx, int number, struct buf *in, uint64_t deadline_ns)
 {
     if (number < CONN_BASE) {
-        return io_system()->receive(NULL, number, in, deadline_ns);
+        return io_system()->receive(nullptr, number, in, deadline_ns);
     }
     struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
@@ -308,7 +309,7 @@ static enum status direct_receive(void *ctx, int number, struct buf *in, uint64_
 static void direct_close(void *ctx, int number, bool ours)
 {
     if (number < CONN_BASE) {
-        io_system()->close(NULL, number, ours);
+        io_system()->close(nullptr, number, ours);
         return;
     }
     if (!ours) {
@@ -317,7 +318,7 @@ static void direct_close(void *ctx, int number, bool ours)
     struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
     (void)pthread_mutex_lock(&direct->mutex);
-    direct->conns[number - CONN_BASE] = NULL;
+    direct->conns[number - CONN_BASE] = nullptr;
     conn->left = true;
     if (direct->end == STATUS_OK) {
         list_remove(&conn->link);
@@ -331,7 +332,7 @@ static void direct_close(void *ctx, int number, bool ours)
 static enum io_event direct_await(void *ctx, int number, int cancel_fd, uint64_t until_ns)
 {
     if (number < CONN_BASE) {
-        return io_system()->await(NULL, number, cancel_fd, until_ns);
+        return io_system()->await(nullptr, number, cancel_fd, until_ns);
     }
     struct inproc *direct = ctx;
     struct direct_conn *conn = direct->conns[number - CONN_BASE];
@@ -377,7 +378,7 @@ static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t unti
         /* Clears wake-ups for replies already received. */
         (void)!read(reply_fd, &count, sizeof count);
         (void)pthread_mutex_unlock(&direct->mutex);
-        event = io_system()->await(NULL, reply_fd, cancel_fd, until_ns);
+        event = io_system()->await(nullptr, reply_fd, cancel_fd, until_ns);
         (void)pthread_mutex_lock(&direct->mutex);
     }
     return event == IO_EVENT_CANCELLED;
@@ -485,11 +486,11 @@ static bool look_at(struct inproc *direct, struct list *conns)
     struct list *link;
     list_init(&now);
     (void)pthread_mutex_lock(&direct->mutex);
-    while ((link = list_pop(conns)) != NULL) {
+    while ((link = list_pop(conns)) != nullptr) {
         list_append(&now, link);
     }
     bool any = !list_empty(&now) || loop_now_ns(direct->loop) < direct->awake_until_ns;
-    while ((link = list_pop(&now)) != NULL) {
+    while ((link = list_pop(&now)) != nullptr) {
         serve(CONTAINER_OF(link, struct direct_conn, link));
     }
     /* A caller closes before it asks again. So closing last, and under the same lock, gives up
@@ -514,7 +515,7 @@ static void on_search(void *ctx)
 static bool close_left(struct inproc *direct)
 {
     bool any = !list_empty(&direct->left);
-    for (struct list *link; (link = list_pop(&direct->left)) != NULL;) {
+    for (struct list *link; (link = list_pop(&direct->left)) != nullptr;) {
         serve(CONTAINER_OF(link, struct direct_conn, link));
     }
     return any;
@@ -548,7 +549,7 @@ static void serve(struct direct_conn *conn)
     struct inproc *direct = conn->direct;
     if (conn->left) {
         (void)pthread_mutex_unlock(&direct->mutex);
-        if (conn->api != NULL) {
+        if (conn->api != nullptr) {
             api_direct_close(conn->api);
         }
         conn_destroy(conn);
@@ -565,7 +566,7 @@ static void serve(struct direct_conn *conn)
     if (has_overflowed) {
         api_direct_expect_sockets(direct->api);
     }
-    if (conn->api == NULL) {
+    if (conn->api == nullptr) {
         conn->api = api_direct_open(
             direct->api, &(struct api_direct){.ctx = conn, .on_reply = on_reply, .on_end = on_end});
     }
@@ -610,7 +611,7 @@ static void on_end(void *ctx)
 {
     struct direct_conn *conn = ctx;
     struct inproc *direct = conn->direct;
-    conn->api = NULL;
+    conn->api = nullptr;
     (void)pthread_mutex_lock(&direct->mutex);
     conn->ended = true;
     conn->bound = false;

@@ -58,17 +58,17 @@ static void add_slice(struct fields *out_fields, const char *name, struct slice 
 enum status policy_text_parse(const struct proto_request *request, struct buf *out_change,
                               struct violation *out_violation)
 {
-    const struct action *action = NULL;
+    const struct action *action = nullptr;
     for (size_t i = 0; i < sizeof actions / sizeof actions[0]; i++) {
         action = slice_equal(request->action, slice_text(actions[i].name)) ? &actions[i] : action;
     }
-    if (action == NULL) {
+    if (action == nullptr) {
         violation_set(out_violation, "action", request->action, RULE_ACTION);
         return STATUS_INVALID;
     }
     struct policy_change change = {
         .remove =
-            action->remove || (action->kind == POLICY_KIND_QUOTA && request->value.base == NULL),
+            action->remove || (action->kind == POLICY_KIND_QUOTA && request->value.base == nullptr),
         .record = {action->kind, request->principal, request->op.ns, request->op.owner, 0},
     };
     uint8_t id[POLICY_TOKEN_ID_LEN];
@@ -95,7 +95,7 @@ void policy_text_rows(const struct policy_sync *sync, const struct caller *calle
     (void)snprintf(version, sizeof version, "%" PRIu64, policy->version);
     add_row("version", &none, version, 0, out_fields);
     add_row("mode", &none, policy_mode_name(policy->mode), 0, out_fields);
-    if (caller != NULL) {
+    if (caller != nullptr) {
         add_row("caller", &none,
                 caller->kind == CALLER_ADMIN ? "administrator"
                 : caller->has_token          ? "token"
@@ -103,7 +103,7 @@ void policy_text_rows(const struct policy_sync *sync, const struct caller *calle
                 0, out_fields);
     }
     for (uint32_t i = 0; i < policy->count; i++) {
-        if (caller == NULL || is_about(policy, &policy->records[i], caller)) {
+        if (caller == nullptr || is_about(policy, &policy->records[i], caller)) {
             bool is_token = policy->records[i].kind == POLICY_KIND_TOKEN;
             add_record(&policy->records[i],
                        is_token ? policy_sync_last_use_s(sync, policy->records[i].subject.base) : 0,
@@ -127,12 +127,12 @@ static enum status check_given(const struct action *action, const struct proto_r
         {"owner_prefix", request->op.owner},
     };
     for (unsigned i = 0; i < sizeof given / sizeof given[0]; i++) {
-        if (given[i].text.base != NULL && (action->takes >> i & 1) == 0) {
+        if (given[i].text.base != nullptr && (action->takes >> i & 1) == 0) {
             violation_set(out_violation, given[i].field, given[i].text, RULE_NOT_HERE);
             return STATUS_INVALID;
         }
     }
-    if (request->op.owner.base != NULL && request->op.owner.len == 0) {
+    if (request->op.owner.base != nullptr && request->op.owner.len == 0) {
         violation_set(out_violation, "owner_prefix", request->op.owner, RULE_OWNER);
         return STATUS_INVALID;
     }
@@ -188,7 +188,7 @@ static bool parse_token_id(struct slice text, uint8_t out_id[POLICY_TOKEN_ID_LEN
     }
     for (size_t i = 0; i < text.len; i++) {
         const char *digit = memchr(digits, text.base[i], sizeof digits);
-        if (digit == NULL) {
+        if (digit == nullptr) {
             return false;
         }
         out_id[i / 2] = (uint8_t)((i % 2 == 0 ? 0 : out_id[i / 2] << 4) | (digit - digits));
@@ -248,7 +248,7 @@ static void add_row(const char *kind, const struct policy_record *record, const 
     add_slice(out_fields, "owner_prefix", record->owner_prefix);
     char used[32] = "";
     struct tm utc;
-    if (used_s != 0 && gmtime_r(&(time_t){(time_t)used_s}, &utc) != NULL) {
+    if (used_s != 0 && gmtime_r(&(time_t){(time_t)used_s}, &utc) != nullptr) {
         (void)strftime(used, sizeof used, "%Y-%m-%dT%H:%M:%SZ", &utc);
     }
     fields_add_text(out_fields, "last_used", used);

@@ -12,7 +12,7 @@ struct service_call *call_take(struct service *service)
 {
     struct list *link = list_pop(&service->pool);
     struct service_call *call;
-    if (link != NULL) {
+    if (link != nullptr) {
         service->pool_count--;
         call = CONTAINER_OF(link, struct service_call, free_link);
     } else {
@@ -56,7 +56,7 @@ size_t call_keep_keys(struct service_call *call)
     struct op *op = &call->request.op;
     size_t len = 0;
     if (op->key_count == 0) {
-        op->keys = NULL;
+        op->keys = nullptr;
     } else if (op->key_count == 1) {
         call->key = op->keys[0];
         op->keys = &call->key;
@@ -83,9 +83,9 @@ void call_forget_request(struct service_call *call)
     free(call->permits);
     buf_deinit(&call->secret);
     buf_deinit(&call->access_change);
-    call->message_long = NULL;
-    call->keys = NULL;
-    call->permits = NULL;
+    call->message_long = nullptr;
+    call->keys = nullptr;
+    call->permits = nullptr;
 }
 
 uint64_t call_deadline_of(const struct service_call *call, uint64_t now_ns)
@@ -117,9 +117,9 @@ void call_answer_error(struct service_call *call, enum status status, const char
         .id = call->request.id,
         .method = call->request.method,
         .status = status,
-        .detail = detail == NULL ? (struct slice){0} : slice_text(detail),
+        .detail = detail == nullptr ? (struct slice){0} : slice_text(detail),
     };
-    if (violation != NULL) {
+    if (violation != nullptr) {
         reply.violation = *violation;
     }
     if (call->intercepted && status_api_error(status) == API_ERROR_INVALID) {

@@ -15,10 +15,10 @@ static void on_watch_end(struct dispatch_watch *dispatch_watch, bool slow);
 void call_watch(struct service_call *call)
 {
     struct service *service = call->service;
-    if (subscription_of(service, call->api.conn) != NULL) {
+    if (subscription_of(service, call->api.conn) != nullptr) {
         struct violation violation;
         violation_set_text(&violation, "watch", "another", RULE_WATCH);
-        call_answer_error(call, STATUS_INVALID, NULL, &violation);
+        call_answer_error(call, STATUS_INVALID, nullptr, &violation);
         return;
     }
     struct subscription *subscription = xcalloc(1, sizeof *subscription);
@@ -30,7 +30,7 @@ void call_watch(struct service_call *call)
                                     loop_now_ns(service->config.loop));
     if (st != STATUS_OK) {
         free(subscription);
-        call_answer_error(call, st, NULL, NULL);
+        call_answer_error(call, st, nullptr, nullptr);
         return;
     }
     call->subscription = subscription;
@@ -54,14 +54,14 @@ void subscriptions_check(struct service *service)
         struct subscription *subscription = CONTAINER_OF(link, struct subscription, link);
         struct service_call *call = subscription->call;
         struct slice ns =
-            slice_from(subscription->ns_len > 0 ? subscription->ns : NULL, subscription->ns_len);
+            slice_from(subscription->ns_len > 0 ? subscription->ns : nullptr, subscription->ns_len);
         const char *why =
             call->state == CALL_STATE_ASKED
                 ? access_check_watch(service->config.node.access, &call->peer->caller, ns)
-                : NULL;
-        if (why != NULL) {
+                : nullptr;
+        if (why != nullptr) {
             dispatch_unwatch(service->config.dispatch, &subscription->watch);
-            call_answer_error(call, STATUS_DENIED, why, NULL);
+            call_answer_error(call, STATUS_DENIED, why, nullptr);
         }
     }
 }
@@ -77,7 +77,7 @@ struct subscription *subscription_of(struct service *service, const struct api_c
             return subscription;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void subscription_end(struct service_call *call)
@@ -85,7 +85,7 @@ void subscription_end(struct service_call *call)
     dispatch_unwatch(call->service->config.dispatch, &call->subscription->watch);
     list_remove(&call->subscription->link);
     free(call->subscription);
-    call->subscription = NULL;
+    call->subscription = nullptr;
 }
 
 static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct watch_part *part)
@@ -94,7 +94,7 @@ static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct wat
     struct service *service = subscription->call->service;
     uint8_t resume[WATCH_POSITION_LEN];
     watch_position_write(&part->position, resume);
-    struct change *shown = NULL;
+    struct change *shown = nullptr;
     uint32_t count = part->change_count;
     const struct caller *caller = &subscription->call->peer->caller;
     if (!access_may_read(service->config.node.access, caller, (struct slice){0})) {
@@ -109,7 +109,7 @@ static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct wat
     const struct proto_changes changes = {
         .id = subscription->call->request.id,
         .resume = slice_from(resume, sizeof resume),
-        .changes = shown != NULL ? shown : part->changes,
+        .changes = shown != nullptr ? shown : part->changes,
         .change_count = count,
     };
     buf_clear(&service->reply);

@@ -107,7 +107,7 @@ static void move_to_front(int32_t *pids, size_t slot, int32_t pid)
 static struct writer *find_or_create(struct shared_owners *owners, struct slice id)
 {
     struct tree_node *node = tree_find(&owners->all, id);
-    if (node != NULL) {
+    if (node != nullptr) {
         return CONTAINER_OF(node, struct writer, node);
     }
     if (owners->all.count == SHARED_OWNERS_MAX) {

@@ -111,9 +111,9 @@ bool api_socket_restore(struct api_socket *socket, struct log *log)
     }
     char why[API_SOCKET_WHY_LEN] = "";
     bool restored = rebind(socket, why) == STATUS_OK;
-    if (log != NULL && restored) {
+    if (log != nullptr && restored) {
         LOG_EVENT(log, LOG_LEVEL_WARN, "socket_restored", log_text("socket", socket->path));
-    } else if (log != NULL && strcmp(why, socket->why_unreachable) != 0) {
+    } else if (log != nullptr && strcmp(why, socket->why_unreachable) != 0) {
         LOG_EVENT(log, LOG_LEVEL_ERROR, "socket_lost", log_text("why", why));
     }
     memcpy(socket->why_unreachable, why, sizeof why);
@@ -204,12 +204,12 @@ static enum status prepare_socket(const struct api_socket_config *config,
 static enum status split_path(const char *path, struct place *out_place, char *out_why)
 {
     const char *slash = strrchr(path, '/');
-    const char *name = slash != NULL ? slash + 1 : path;
+    const char *name = slash != nullptr ? slash + 1 : path;
     if (name[0] == '\0' || strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
         return refuse_socket_path(out_why, STATUS_INVALID, path, "has no file name");
     }
     *out_place = (struct place){.directory = -1, .directory_path = ".", .name = name};
-    if (slash != NULL) {
+    if (slash != nullptr) {
         memcpy(out_place->directory_path, path, slash == path ? 1 : (size_t)(slash - path));
     }
     return STATUS_OK;

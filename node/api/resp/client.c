@@ -104,7 +104,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
     clients->shared->on_refusal = on_refusal;
     clients->shared->table.may_read = may_read;
     clients->lua = lua_pool_open(clients->config->loop, clients->config->log);
-    clients->shared->runs_lua = lua_pool_why_down(clients->lua) == NULL;
+    clients->shared->runs_lua = lua_pool_why_down(clients->lua) == nullptr;
     clients->shared->sentinel.locate = locate;
     clients->port = port_open(&(struct port_config){
         .loop = clients->config->loop,
@@ -121,7 +121,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
         .plaintext_reply = slice_text("-INVALID this port needs TLS: use rediss://\r\n"),
         .connections_max = clients->config->connections_max,
         .full_reply = slice_text("-ERR max number of clients reached\r\n"),
-        .needs_password = clients->shared->password != NULL,
+        .needs_password = clients->shared->password != nullptr,
         .unauthenticated_max = RESP_UNAUTHENTICATED_MAX,
         .input_len_max = RESP_RETAINED_LEN_MAX,
         .wait_ns = {[PORT_WAIT_LOGIN] = RESP_UNAUTHENTICATED_NS,
@@ -146,12 +146,12 @@ void resp_clients_find_hang_ups(struct resp_clients *clients)
 void resp_clients_flush(struct resp_clients *clients)
 {
     resp_clients_find_hang_ups(clients); /* a client may act on its reply before the next turn */
-    for (struct list *link; (link = list_pop(&clients->dirty)) != NULL;) {
+    for (struct list *link; (link = list_pop(&clients->dirty)) != nullptr;) {
         flush_client(CONTAINER_OF(link, struct client, dirty_link));
     }
     port_turn(clients->port);
     lua_pool_flush(clients->lua);
-    clients->shared->runs_lua = lua_pool_why_down(clients->lua) == NULL;
+    clients->shared->runs_lua = lua_pool_why_down(clients->lua) == nullptr;
 }
 
 void resp_clients_announce(struct resp_clients *clients)
@@ -181,7 +181,7 @@ void resp_clients_dismiss(struct resp_clients *clients)
 void resp_clients_close(struct resp_clients *clients, void (*cb)(void *ctx), void *ctx)
 {
     access_unlisten(&clients->listener);
-    for (struct list *link; (link = list_first(port_clients(clients->port))) != NULL;) {
+    for (struct list *link; (link = list_first(port_clients(clients->port))) != nullptr;) {
         struct client *client = CONTAINER_OF(link, struct client, base.link);
         client->next = client->session.asking ? client->next : RESP_NEXT_END;
         write_replies(client);
@@ -225,7 +225,7 @@ static void on_listening(void *ctx)
     const struct resp_clients *clients = ctx;
     LOG_EVENT(clients->config->log, clients->exposed ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
               "redis_listening", log_text("address", clients->address),
-              log_text("transport", clients->tls != NULL ? "tls" : "plaintext"),
+              log_text("transport", clients->tls != nullptr ? "tls" : "plaintext"),
               log_u64("connections_max", clients->config->connections_max));
 }
 
@@ -250,14 +250,14 @@ static void advance(struct client *client)
     session->writes_little =
         !client_memory_has_room(port_pool(client->clients->port)->memory, CLIENT_USE_OUTPUT);
     while ((client->next = run_session(client, now_ns)) == RESP_NEXT_ASK) {
-        const char *detail = NULL;
+        const char *detail = nullptr;
         enum status st = submit_request(client, now_ns, &detail);
         if (st == STATUS_OK) {
             break;
         }
         resp_session_answer(
             session, &(struct proto_reply){.status = st,
-                                           .detail = slice_text(detail != NULL ? detail : "")});
+                                           .detail = slice_text(detail != nullptr ? detail : "")});
     }
     if (client->next == RESP_NEXT_LUA) {
         submit_job(client);
@@ -289,7 +289,7 @@ static enum resp_next run_session(struct client *client, uint64_t now_ns)
 static void end_turn(struct client *client)
 {
     struct resp_turn *next = resp_turn_end(&client->turn, &client->clients->turns);
-    if (next != NULL) {
+    if (next != nullptr) {
         mark_dirty(CONTAINER_OF(next, struct client, turn));
         loop_turn_again(client->clients->config->loop);
     }
@@ -299,7 +299,7 @@ static enum status log_in(struct resp_caller *session_caller, const struct resp_
 {
     struct client *client = CONTAINER_OF(session_caller, struct client, session.caller);
     struct access *access = client->clients->config->node.access;
-    bool is_token = given->token.base != NULL;
+    bool is_token = given->token.base != nullptr;
     if (!client->has_verdict &&
         !(is_token
               ? access_login(access, &client->login, &client->caller, given->name, given->token)
@@ -320,7 +320,7 @@ static enum status log_in(struct resp_caller *session_caller, const struct resp_
 static bool locate(struct resp_caller *session_caller, struct resp_master *out_master)
 {
     const struct client *client = CONTAINER_OF(session_caller, struct client, session.caller);
-    if (client->clients->announced != NULL) {
+    if (client->clients->announced != nullptr) {
         *out_master = *client->clients->announced;
         return true;
     }
@@ -338,8 +338,9 @@ static bool locate(struct resp_caller *session_caller, struct resp_master *out_m
     char *host = out_master->host;
     bool is_v6 = local.any.sa_family == AF_INET6;
     out_master->port = ntohs(is_v6 ? local.v6.sin6_port : local.v4.sin_port);
-    const char *name = client->base.tls != NULL ? server_tls_host_name(client->base.tls) : NULL;
-    if (name != NULL && endpoint_is_name(slice_text(name))) {
+    const char *name =
+        client->base.tls != nullptr ? server_tls_host_name(client->base.tls) : nullptr;
+    if (name != nullptr && endpoint_is_name(slice_text(name))) {
         (void)snprintf(host, sizeof out_master->host, "%s", name);
         return true;
     }
@@ -398,7 +399,7 @@ static enum status submit_request(struct client *client, uint64_t now_ns, const 
     *out_detail = refusal.detail;
     /* The session has validated its input, and would mistake INVALID for an answer of the state
      * machine. */
-    return refusal.violation.field != NULL ? STATUS_DENIED : st;
+    return refusal.violation.field != nullptr ? STATUS_DENIED : st;
 }
 
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
@@ -515,7 +516,7 @@ static void flush_client(struct client *client)
     bool written = client->base.broken || conn_output_len(client->base.conn) == 0;
     if (!written && port_pool(clients->port)->output_len > RESP_RETAINED_LEN_MAX) {
         port_client_drop(&client->base, "all connections together leave too many replies unread");
-    } else if (written && client->next == RESP_NEXT_END && client->session.fault != NULL) {
+    } else if (written && client->next == RESP_NEXT_END && client->session.fault != nullptr) {
         port_client_drop(&client->base, client->session.fault);
     } else if (written && client->next == RESP_NEXT_END) {
         port_client_close(&client->base);

@@ -71,44 +71,44 @@ static bool refuse_with(const struct command_run *run, const char *error);
  * linear, so the most frequent come first. */
 static const struct command_spec specs[] = {
     {"set", run_set, 2, ANY, .usage = USAGE_SET, .verb = RESP_VERB_SET_NX},
-    {"evalsha", run_eval, 2, ANY_SCRIPT, .usage = NULL},
+    {"evalsha", run_eval, 2, ANY_SCRIPT, .usage = nullptr},
     {"get", run_keyed, 1, 1, .usage = "GET key", .verb = RESP_VERB_GET},
-    {"eval", run_eval, 2, ANY_SCRIPT, .usage = NULL},
+    {"eval", run_eval, 2, ANY_SCRIPT, .usage = nullptr},
     {"del", run_keyed, 1, 1, .usage = "DEL key, with one key", .verb = RESP_VERB_DEL},
     {"unlink", run_keyed, 1, 1, .usage = "UNLINK key, with one key", .verb = RESP_VERB_DEL},
     {"exists", run_keyed, 1, 1, .usage = "EXISTS key, with one key", .verb = RESP_VERB_EXISTS},
     {"pttl", run_keyed, 1, 1, .usage = "PTTL key", .verb = RESP_VERB_PTTL},
     {"ttl", run_keyed, 1, 1, .usage = "TTL key", .verb = RESP_VERB_TTL},
     {"tenure.token", run_keyed, 2, 2, .usage = "TENURE.TOKEN key value", .verb = RESP_VERB_TOKEN},
-    {"setnx", run_setnx, 2, 2, .usage = NULL},
+    {"setnx", run_setnx, 2, 2, .usage = nullptr},
     {"watch", run_watch, 1, ANY, .verb = RESP_VERB_WATCH, .within_multi = true},
-    {"unwatch", run_unwatch, 0, 0, .usage = NULL},
+    {"unwatch", run_unwatch, 0, 0, .usage = nullptr},
     {"multi", run_multi, 0, 0, .within_multi = true},
     {"exec", run_exec, 0, 0, .within_multi = true},
     {"discard", run_discard, 0, 0, .within_multi = true},
     {"scan", run_scan, 1, ANY, .usage = "SCAN cursor [MATCH pattern] [COUNT count]",
      .verb = RESP_VERB_SCAN},
     {"script", run_script, 1, ANY, .usage = "SCRIPT LOAD, SCRIPT EXISTS or SCRIPT FLUSH"},
-    {"evalsha_ro", run_eval, 2, ANY_SCRIPT, .usage = NULL},
-    {"eval_ro", run_eval, 2, ANY_SCRIPT, .usage = NULL},
-    {"ping", NULL, 0, 1, .answer = resp_ping, .while_listening = true},
-    {"echo", NULL, 1, 1, .answer = resp_ping},
-    {"hello", NULL, 0, ANY, .answer = resp_hello, .before_auth = true},
-    {"auth", NULL, 1, 2, .answer = resp_auth, .before_auth = true},
-    {"quit", NULL, 0, ANY, .answer = resp_quit, .before_auth = true, .within_multi = true,
+    {"evalsha_ro", run_eval, 2, ANY_SCRIPT, .usage = nullptr},
+    {"eval_ro", run_eval, 2, ANY_SCRIPT, .usage = nullptr},
+    {"ping", nullptr, 0, 1, .answer = resp_ping, .while_listening = true},
+    {"echo", nullptr, 1, 1, .answer = resp_ping},
+    {"hello", nullptr, 0, ANY, .answer = resp_hello, .before_auth = true},
+    {"auth", nullptr, 1, 2, .answer = resp_auth, .before_auth = true},
+    {"quit", nullptr, 0, ANY, .answer = resp_quit, .before_auth = true, .within_multi = true,
      .while_listening = true},
-    {"select", NULL, 1, 1, .answer = resp_select},
-    {"client", NULL, 1, ANY, .answer = resp_client},
-    {"info", NULL, 0, ANY, .answer = resp_info},
-    {"role", NULL, 0, 0, .answer = resp_role},
-    {"config", NULL, 1, ANY, .answer = resp_config_get},
-    {"cluster", NULL, 1, ANY, .answer = resp_cluster},
-    {"wait", NULL, 2, 2, .answer = resp_wait},
-    {"sentinel", NULL, 1, ANY, .answer = resp_sentinel, .before_auth = true},
-    {"subscribe", NULL, 1, ANY, .answer = resp_subscribe, .while_listening = true},
-    {"psubscribe", NULL, 1, ANY, .answer = resp_psubscribe, .while_listening = true},
-    {"unsubscribe", NULL, 0, ANY, .answer = resp_unsubscribe, .while_listening = true},
-    {"punsubscribe", NULL, 0, ANY, .answer = resp_punsubscribe, .while_listening = true},
+    {"select", nullptr, 1, 1, .answer = resp_select},
+    {"client", nullptr, 1, ANY, .answer = resp_client},
+    {"info", nullptr, 0, ANY, .answer = resp_info},
+    {"role", nullptr, 0, 0, .answer = resp_role},
+    {"config", nullptr, 1, ANY, .answer = resp_config_get},
+    {"cluster", nullptr, 1, ANY, .answer = resp_cluster},
+    {"wait", nullptr, 2, 2, .answer = resp_wait},
+    {"sentinel", nullptr, 1, ANY, .answer = resp_sentinel, .before_auth = true},
+    {"subscribe", nullptr, 1, ANY, .answer = resp_subscribe, .while_listening = true},
+    {"psubscribe", nullptr, 1, ANY, .answer = resp_psubscribe, .while_listening = true},
+    {"unsubscribe", nullptr, 0, ANY, .answer = resp_unsubscribe, .while_listening = true},
+    {"punsubscribe", nullptr, 0, ANY, .answer = resp_punsubscribe, .while_listening = true},
 };
 
 bool resp_command_run(struct resp_caller *caller, const struct resp_command *command,
@@ -125,15 +125,15 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
         .count = command->count - 1,
         .action = out_action,
     };
-    if (!caller->authenticated && (spec == NULL || !spec->before_auth)) {
+    if (!caller->authenticated && (spec == nullptr || !spec->before_auth)) {
         return refuse_with(&run, "NOAUTH Authentication required.");
     }
-    if (resp_only_listens(caller) && (spec == NULL || !spec->while_listening)) {
+    if (resp_only_listens(caller) && (spec == nullptr || !spec->while_listening)) {
         return refuse_with(&run, "ERR only (P)SUBSCRIBE, (P)UNSUBSCRIBE, PING and QUIT are allowed "
                                  "while the connection has a subscription");
     }
     struct resp_transaction *transaction = caller->transaction;
-    if (transaction->in_multi && (spec == NULL || !spec->within_multi)) {
+    if (transaction->in_multi && (spec == nullptr || !spec->within_multi)) {
         if (add_to_transaction(&run)) {
             resp_put_status(run.writer, "QUEUED");
         } else {
@@ -141,7 +141,7 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
         }
         return false;
     }
-    if (spec == NULL) {
+    if (spec == nullptr) {
         return run_string(&run);
     }
     if (run.count < spec->count_min || run.count > spec->count_max) {
@@ -154,7 +154,7 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
         }
         return refuse_usage(&run);
     }
-    if (spec->answer != NULL) {
+    if (spec->answer != nullptr) {
         spec->answer(caller, run.args, run.count);
         return false;
     }
@@ -166,13 +166,13 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
 static bool run_set(const struct command_run *run)
 {
     bool if_absent = false;
-    const struct slice *ttl = NULL;
+    const struct slice *ttl = nullptr;
     uint64_t unit_ms = 0;
     for (uint32_t i = 2; i < run->count; i++) {
         bool in_ms = resp_is(run->args[i], "px");
         if (resp_is(run->args[i], "nx")) {
             if_absent = true;
-        } else if ((in_ms || resp_is(run->args[i], "ex")) && ttl == NULL && i + 1 < run->count) {
+        } else if ((in_ms || resp_is(run->args[i], "ex")) && ttl == nullptr && i + 1 < run->count) {
             ttl = &run->args[++i];
             unit_ms = in_ms ? 1 : MS_PER_S;
         } else {
@@ -182,7 +182,7 @@ static bool run_set(const struct command_run *run)
     if (!if_absent) {
         return run_string(run);
     }
-    if (ttl == NULL) {
+    if (ttl == nullptr) {
         return refuse_with(run, RESP_ERROR_NO_TTL);
     }
     run->action->style = RESP_STYLE_STATUS;
@@ -273,13 +273,13 @@ static bool run_discard(const struct command_run *run)
 /* Queues the command in the connection's transaction. Returns false after writing an error. */
 static bool add_to_transaction(const struct command_run *run)
 {
-    if (run->spec != NULL && run->spec->run == run_eval) {
+    if (run->spec != nullptr && run->spec->run == run_eval) {
         return run->count < run->spec->count_min ? refuse_usage(run)
                                                  : resp_eval_queue(run->caller, run->command);
     }
     struct slice name = run->command->args[0];
     const struct string_command *spec = string_command_find(name);
-    if (spec == NULL) {
+    if (spec == nullptr) {
         return refuse_command(run);
     }
     struct slice key = {0};
@@ -293,7 +293,7 @@ static bool add_to_transaction(const struct command_run *run)
                             ? "INVALID a command may name only one key, in at most 15 arguments"
                             : resp_transaction_add(run->caller->transaction, run->caller->database,
                                                    key, run->command);
-    return error == NULL || refuse_with(run, error);
+    return error == nullptr || refuse_with(run, error);
 }
 
 /* Makes the queued commands the action. Always returns true, as run_keyed() does. */
@@ -340,7 +340,7 @@ static const struct command_spec *find_spec(struct slice name)
             return &specs[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Writes the error for a command that is not offered, and returns false. It begins with Redis's own
@@ -348,7 +348,7 @@ static const struct command_spec *find_spec(struct slice name)
 static bool refuse_command(const struct command_run *run)
 {
     struct slice name = run->command->args[0];
-    if (run->spec != NULL) {
+    if (run->spec != nullptr) {
         resp_put_error(run->writer, "INVALID '%s' is not offered after MULTI", run->spec->name);
     } else {
         resp_put_error(run->writer, "ERR unknown command '%.*s'; " OFFERED,
@@ -359,7 +359,7 @@ static bool refuse_command(const struct command_run *run)
 
 static bool refuse_usage(const struct command_run *run)
 {
-    if (run->spec->usage != NULL) {
+    if (run->spec->usage != nullptr) {
         resp_put_error(run->writer, "INVALID Tenure offers this command only as %s",
                        run->spec->usage);
     } else {

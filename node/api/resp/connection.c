@@ -36,8 +36,8 @@ static bool authenticate(struct resp_caller *caller, struct slice user, struct s
 {
     struct resp_shared *shared = caller->shared;
     bool is_default = slice_equal(user, slice_text("default"));
-    bool matches = shared->password != NULL && password_matches(shared->password, password);
-    struct resp_login login = {.matches = is_default && (matches || shared->password == NULL)};
+    bool matches = shared->password != nullptr && password_matches(shared->password, password);
+    struct resp_login login = {.matches = is_default && (matches || shared->password == nullptr)};
     if (access_is_token(password) && !(is_default && matches)) {
         login.name = is_default ? (struct slice){0} : user;
         login.token = password;
@@ -87,7 +87,7 @@ void resp_hello(struct resp_caller *caller, const struct slice *args, uint32_t c
         resp_put_error(writer, "NOPROTO unsupported protocol version");
         return;
     }
-    const struct slice *login = NULL;
+    const struct slice *login = nullptr;
     for (uint32_t i = 1; i < count; i++) {
         if (resp_is(args[i], "auth") && i + 2 < count) {
             login = &args[i + 1];
@@ -97,7 +97,7 @@ void resp_hello(struct resp_caller *caller, const struct slice *args, uint32_t c
             return;
         }
     }
-    if (login != NULL && !authenticate(caller, login[0], login[1])) {
+    if (login != nullptr && !authenticate(caller, login[0], login[1])) {
         return;
     }
     if (!caller->authenticated) {
@@ -111,7 +111,7 @@ void resp_hello(struct resp_caller *caller, const struct slice *args, uint32_t c
 
 void resp_auth(struct resp_caller *caller, const struct slice *args, uint32_t count)
 {
-    if (count == 1 && caller->shared->password == NULL && !access_is_token(args[0])) {
+    if (count == 1 && caller->shared->password == nullptr && !access_is_token(args[0])) {
         resp_put_error(&caller->writer,
                        "ERR AUTH <password> called without any password configured for the "
                        "default user. Are you sure your configuration is correct?");

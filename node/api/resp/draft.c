@@ -13,8 +13,8 @@ void resp_draft_deinit(struct resp_draft *draft)
 
 struct resp_version resp_version_of(const struct lease_view *lease)
 {
-    return lease == NULL ? (struct resp_version){0}
-                         : (struct resp_version){lease->token, lease->expiry_ms};
+    return lease == nullptr ? (struct resp_version){0}
+                            : (struct resp_version){lease->token, lease->expiry_ms};
 }
 
 void resp_draft_begin(struct resp_draft *draft, const struct lease_view *lease, uint64_t clock_ms,
@@ -26,7 +26,7 @@ void resp_draft_begin(struct resp_draft *draft, const struct lease_view *lease, 
     draft->refused = false;
     draft->replies.resp3 = resp3;
     buf_clear(&draft->replies.bytes);
-    if (lease == NULL) {
+    if (lease == nullptr) {
         return;
     }
     /* The lease may be a peer's reply, whose lengths nothing has checked. */
@@ -48,7 +48,7 @@ const char *resp_draft_refusal(const struct resp_draft *draft)
     if (key->exists && !key->has_ttl) {
         return RESP_ERROR_NO_TTL;
     }
-    return key->exists && key->ttl_ms > (int64_t)TTL_MS_MAX ? RESP_ERROR_TTL : NULL;
+    return key->exists && key->ttl_ms > (int64_t)TTL_MS_MAX ? RESP_ERROR_TTL : nullptr;
 }
 
 bool resp_draft_swap(struct resp_draft *draft, struct op *op, struct key_item *item)

@@ -93,7 +93,8 @@ struct lua_pool *lua_pool_open(struct loop *loop, struct log *log)
 
 void lua_pool_close(struct lua_pool *pool, void (*cb)(void *ctx), void *ctx)
 {
-    CHECK(list_first(&pool->small.waiting) == NULL && list_first(&pool->large.waiting) == NULL);
+    CHECK(list_first(&pool->small.waiting) == nullptr &&
+          list_first(&pool->large.waiting) == nullptr);
     pool->on_closed = cb;
     pool->closed_ctx = ctx;
     stop_worker(&pool->small);
@@ -107,7 +108,7 @@ void lua_pool_close(struct lua_pool *pool, void (*cb)(void *ctx), void *ctx)
 
 void lua_pool_submit(struct lua_pool *pool, struct lua_job *job)
 {
-    job->slot = NULL;
+    job->slot = nullptr;
     list_init(&job->link);
     list_append(job->heavy ? &pool->large.waiting : &pool->small.waiting, &job->link);
 }
@@ -115,9 +116,9 @@ void lua_pool_submit(struct lua_pool *pool, struct lua_job *job)
 void lua_pool_cancel(struct lua_job *job)
 {
     list_remove(&job->link);
-    if (job->slot != NULL) {
-        *job->slot = NULL;
-        job->slot = NULL;
+    if (job->slot != nullptr) {
+        *job->slot = nullptr;
+        job->slot = nullptr;
     }
 }
 
@@ -134,7 +135,7 @@ void lua_pool_flush(struct lua_pool *pool)
 
 const char *lua_pool_why_down(const struct lua_pool *pool)
 {
-    return pool->small.why[0] != '\0' ? pool->small.why : NULL;
+    return pool->small.why[0] != '\0' ? pool->small.why : nullptr;
 }
 
 static void init_worker(struct lua_pool *pool, struct worker *worker, const char *budget,
@@ -147,10 +148,10 @@ static void init_worker(struct lua_pool *pool, struct worker *worker, const char
 static void flush_worker(struct worker *worker)
 {
     struct lua_pool *pool = worker->pool;
-    if (list_first(&worker->waiting) == NULL) {
+    if (list_first(&worker->waiting) == nullptr) {
         return;
     }
-    if (worker->conn == NULL) {
+    if (worker->conn == nullptr) {
         start_worker(worker);
     }
     if (!worker->ready) {
@@ -160,7 +161,7 @@ static void flush_worker(struct worker *worker)
         worker->heard_ns = loop_now_ns(pool->loop);
     }
     for (struct list *link;
-         worker->sent_count < worker->window && (link = list_pop(&worker->waiting)) != NULL;) {
+         worker->sent_count < worker->window && (link = list_pop(&worker->waiting)) != nullptr;) {
         struct lua_job *job = CONTAINER_OF(link, struct lua_job, link);
         job->slot = &worker->sent[(worker->sent_idx + worker->sent_count++) % WINDOW];
         *job->slot = job;
@@ -200,10 +201,10 @@ static void start_worker(struct worker *worker)
 
 static void stop_worker(struct worker *worker)
 {
-    if (worker->conn != NULL) {
+    if (worker->conn != nullptr) {
         child_kill(&worker->child);
         conn_close(worker->conn);
-        worker->conn = NULL;
+        worker->conn = nullptr;
         worker->ready = false;
     }
 }
@@ -220,7 +221,7 @@ static void fail_start(struct worker *worker, struct slice why)
     }
     stop_worker(worker);
     worker->heard_ns = loop_now_ns(worker->pool->loop);
-    for (struct list *link; (link = list_pop(&worker->waiting)) != NULL;) {
+    for (struct list *link; (link = list_pop(&worker->waiting)) != nullptr;) {
         finish_job(worker, CONTAINER_OF(link, struct lua_job, link),
                    &(struct lua_message){.kind = LUA_KIND_FAILED});
     }
@@ -237,10 +238,10 @@ static void lose_worker(struct worker *worker, const char *why, enum lua_kind ki
     LOG_EVENT(worker->pool->log, LOG_LEVEL_WARN, "redis_lua_lost", log_text("why", why),
               log_text("budget", worker->budget));
     stop_worker(worker);
-    struct lua_job *running = worker->sent_count > 0 ? pop_sent(worker) : NULL;
+    struct lua_job *running = worker->sent_count > 0 ? pop_sent(worker) : nullptr;
     while (worker->sent_count > 0) {
         struct lua_job *job = pop_sent(worker);
-        if (job != NULL) {
+        if (job != nullptr) {
             list_append(&worker->waiting, &job->link);
         }
     }
@@ -251,7 +252,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
 {
     struct worker *worker = ctx;
     size_t at = 0;
-    while (worker->conn != NULL) {
+    while (worker->conn != nullptr) {
         struct lua_message message;
         size_t len = 0;
         enum resp_verdict verdict =
@@ -293,7 +294,7 @@ static struct lua_job *pop_sent(struct worker *worker)
     struct lua_job *job = worker->sent[worker->sent_idx];
     worker->sent_idx = (worker->sent_idx + 1) % WINDOW;
     worker->sent_count--;
-    if (job != NULL) {
+    if (job != nullptr) {
         lua_pool_cancel(job);
     }
     return job;
@@ -303,9 +304,9 @@ static struct lua_job *pop_sent(struct worker *worker)
 static void finish_job(struct worker *worker, struct lua_job *job, const struct lua_message *answer)
 {
     struct lua_pool *pool = worker->pool;
-    if (job != NULL && answer->kind == LUA_KIND_EXHAUSTED && worker == &pool->small) {
+    if (job != nullptr && answer->kind == LUA_KIND_EXHAUSTED && worker == &pool->small) {
         list_append(&pool->large.waiting, &job->link);
-    } else if (job != NULL) {
+    } else if (job != nullptr) {
         job->on_done(job, answer);
     }
     loop_turn_again(pool->loop); /* this may come after the turn's flush */
@@ -336,7 +337,7 @@ static void on_tick(void *ctx, uint64_t now_ns)
     pool->ticking = false;
     tick_worker(&pool->small, now_ns);
     tick_worker(&pool->large, now_ns);
-    if (pool->small.conn == NULL && lua_pool_why_down(pool) != NULL &&
+    if (pool->small.conn == nullptr && lua_pool_why_down(pool) != nullptr &&
         now_ns >= pool->small.heard_ns + RETRY_NS) {
         start_worker(&pool->small);
     }
@@ -346,7 +347,7 @@ static void on_tick(void *ctx, uint64_t now_ns)
 static void tick_worker(struct worker *worker, uint64_t now_ns)
 {
     (void)child_reap(&worker->child);
-    if (worker->conn != NULL && (!worker->ready || worker->sent_count > 0) &&
+    if (worker->conn != nullptr && (!worker->ready || worker->sent_count > 0) &&
         now_ns >= worker->heard_ns + (worker->ready ? SILENCE_NS : START_NS)) {
         /* Silence is no fault of the script. The first process can still pass its job on. */
         lose_worker(worker, "it does not answer",
@@ -356,7 +357,7 @@ static void tick_worker(struct worker *worker, uint64_t now_ns)
     list_init(&late);
     for (uint32_t i = 0; i < WINDOW; i++) {
         struct lua_job *job = worker->sent[i];
-        if (job != NULL && job->deadline_ns <= now_ns) {
+        if (job != nullptr && job->deadline_ns <= now_ns) {
             lua_pool_cancel(job);
             list_append(&late, &job->link);
         }
@@ -369,7 +370,7 @@ static void tick_worker(struct worker *worker, uint64_t now_ns)
             list_append(&late, &job->link);
         }
     }
-    for (struct list *link; (link = list_pop(&late)) != NULL;) {
+    for (struct list *link; (link = list_pop(&late)) != nullptr;) {
         finish_job(worker, CONTAINER_OF(link, struct lua_job, link),
                    &(struct lua_message){.kind = LUA_KIND_LATE});
     }
@@ -378,13 +379,13 @@ static void tick_worker(struct worker *worker, uint64_t now_ns)
 static bool needs_tick(const struct worker *worker)
 {
     bool retries = worker == &worker->pool->small && worker->why[0] != '\0';
-    return retries || worker->sent_count > 0 || list_first(&worker->waiting) != NULL ||
-           worker->child.dying_count > 0 || (worker->conn != NULL && !worker->ready);
+    return retries || worker->sent_count > 0 || list_first(&worker->waiting) != nullptr ||
+           worker->child.dying_count > 0 || (worker->conn != nullptr && !worker->ready);
 }
 
 static void free_if_closed(struct lua_pool *pool)
 {
-    if (pool->timer == NULL && pool->conn_count == 0) {
+    if (pool->timer == nullptr && pool->conn_count == 0) {
         void (*cb)(void *ctx) = pool->on_closed;
         void *ctx = pool->closed_ctx;
         conn_pool_deinit(&pool->conns);
@@ -399,6 +400,6 @@ static void on_close_timer(void *ctx, uint64_t now_ns)
     (void)now_ns;
     struct lua_pool *pool = ctx;
     loop_timer_destroy(pool->timer);
-    pool->timer = NULL;
+    pool->timer = nullptr;
     free_if_closed(pool);
 }

@@ -55,7 +55,7 @@ bool resp_pattern_matches(struct slice pattern, struct slice key)
 struct slice resp_pattern_prefix(struct slice pattern)
 {
     size_t len = 0;
-    while (len < pattern.len && strchr("*?[\\", pattern.base[len]) == NULL) {
+    while (len < pattern.len && strchr("*?[\\", pattern.base[len]) == nullptr) {
         len++;
     }
     return slice_from(pattern.base, len);

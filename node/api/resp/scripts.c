@@ -80,7 +80,7 @@ bool resp_scripts_read(struct slice text, struct resp_scripts *out_scripts,
     out_scripts->count = 0;
     for (size_t from = 0; text.len > 0 && from <= text.len;) {
         const uint8_t *comma = memchr(text.base + from, ',', text.len - from);
-        size_t to = comma != NULL ? (size_t)(comma - text.base) : text.len;
+        size_t to = comma != nullptr ? (size_t)(comma - text.base) : text.len;
         while (from < to && text.base[from] == ' ') {
             from++;
         }
@@ -104,13 +104,13 @@ const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, str
             return scripts->items[i].row;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool resp_scripts_built_in(struct slice digest)
 {
     static const struct resp_scripts none;
-    return resp_scripts_find(&none, digest) != NULL;
+    return resp_scripts_find(&none, digest) != nullptr;
 }
 
 bool resp_digest_read(struct slice text, char out_digest[RESP_DIGEST_LEN + 1])
@@ -144,8 +144,8 @@ const char *resp_row_parse(const struct resp_row *row, const struct resp_command
     action->key = command->args[3];
     action->value = command->args[4];
     /* Parse backwards, because the valid range of a TTL depends on the flag that follows it. */
-    const char *error = NULL;
-    for (size_t i = more_count; error == NULL && i-- > 0;) {
+    const char *error = nullptr;
+    for (size_t i = more_count; error == nullptr && i-- > 0;) {
         error = parse_arg(row->args[i], command->args[5 + i], action);
     }
     return error;
@@ -165,19 +165,19 @@ bool resp_ttl_parse(struct slice arg, uint64_t unit_ms, struct resp_action *acti
 static const char *parse_arg(char letter, struct slice arg, struct resp_action *action)
 {
     if (letter == 't') {
-        return resp_ttl_parse(arg, 1, action) ? NULL : RESP_ERROR_TTL;
+        return resp_ttl_parse(arg, 1, action) ? nullptr : RESP_ERROR_TTL;
     }
     if (letter == 'n') {
         bool fits = resp_number(arg, &action->token_len) && action->token_len > 0 &&
                     action->token_len <= action->value.len;
-        return fits ? NULL : "INVALID the token's length must be 1..the value's length";
+        return fits ? nullptr : "INVALID the token's length must be 1..the value's length";
     }
     CHECK(letter == 'r' || letter == 'd');
     if (resp_is(arg, "1")) {
         action->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
-        return NULL;
+        return nullptr;
     }
-    return resp_is(arg, "0") ? NULL : "INVALID the script's third argument must be 0 or 1";
+    return resp_is(arg, "0") ? nullptr : "INVALID the script's third argument must be 0 or 1";
 }
 
 /* Parses one `SHA1=ROW`, which maps a Lua script's digest to the name of a built-in behaviour, and
@@ -206,7 +206,7 @@ static bool add_script(struct resp_scripts *scripts, struct slice item, char *ou
         return false;
     }
     const struct resp_row *present = resp_scripts_find(scripts, slice_text(digest));
-    if (present != NULL && present != row) {
+    if (present != nullptr && present != row) {
         (void)snprintf(out_why, RESP_SCRIPTS_WHY_LEN, "%s is %s already", digest, present->name);
         return false;
     }

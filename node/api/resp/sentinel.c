@@ -38,7 +38,7 @@ struct subscription {
 static struct slice listed_names(const struct resp_caller *caller)
 {
     const char *names = caller->shared->sentinel.names;
-    return slice_text(names != NULL && names[0] != '\0' ? names : DEFAULT_NAME);
+    return slice_text(names != nullptr && names[0] != '\0' ? names : DEFAULT_NAME);
 }
 
 /* Removes the first name from a list with commas, and returns it. */
@@ -46,8 +46,8 @@ static struct slice take_name(struct slice *names)
 {
     const uint8_t *comma = memchr(names->base, ',', names->len);
     struct slice name =
-        slice_from(names->base, comma != NULL ? (size_t)(comma - names->base) : names->len);
-    size_t taken_len = name.len + (comma != NULL ? 1 : 0);
+        slice_from(names->base, comma != nullptr ? (size_t)(comma - names->base) : names->len);
+    size_t taken_len = name.len + (comma != nullptr ? 1 : 0);
     *names = slice_from(names->base + taken_len, names->len - taken_len);
     return name;
 }
@@ -57,7 +57,7 @@ bool resp_master_names_are_valid(const char *names)
     for (struct slice rest = slice_text(names); rest.len > 0;) {
         struct slice name = take_name(&rest);
         if (name.len == 0 || name.len > RESP_MASTER_NAME_LEN_MAX ||
-            memchr(name.base, ' ', name.len) != NULL) {
+            memchr(name.base, ' ', name.len) != nullptr) {
             return false;
         }
     }
@@ -131,7 +131,7 @@ void resp_sentinel(struct resp_caller *caller, const struct slice *args, uint32_
                                "name MASTER, GET-MASTER-ADDR-BY-NAME, REPLICAS and SENTINELS");
     } else if (lists && caller->sentinel.use == RESP_USE_SERVER) {
         resp_put_error(writer, "ERR after CONFIG or CLIENT ID, a connection is not to a sentinel");
-    } else if (shared->sentinel.locate == NULL || !shared->sentinel.locate(caller, &master)) {
+    } else if (shared->sentinel.locate == nullptr || !shared->sentinel.locate(caller, &master)) {
         resp_put_error(writer, "ERR on a unix socket, Sentinel needs tenured --redis-announce");
     } else {
         bool is_up = shared->is_serving(shared->serving_ctx);
@@ -206,7 +206,7 @@ static void confirm(struct resp_writer *writer, const char *verb, const struct s
 {
     resp_put_push(writer, 3);
     resp_put_bulk(writer, slice_text(verb));
-    if (name != NULL) {
+    if (name != nullptr) {
         resp_put_bulk(writer, *name);
     } else {
         resp_put_nil(writer);
@@ -259,7 +259,7 @@ static void unsubscribe(struct resp_caller *caller, const struct slice *args, ui
         }
     }
     if (count == 0 && sentinel->count == count_before) {
-        confirm(&caller->writer, verb, NULL, sentinel->count);
+        confirm(&caller->writer, verb, nullptr, sentinel->count);
     }
     for (uint32_t i = 0; i < count; i++) {
         forget(sentinel, (struct subscription){is_pattern, args[i]});

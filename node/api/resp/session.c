@@ -14,7 +14,7 @@ static void empty_buffer(struct buf *buf);
 void resp_session_init(struct resp_session *session, struct resp_shared *shared, uint64_t id)
 {
     *session = (struct resp_session){
-        .caller = {.shared = shared, .id = id, .authenticated = shared->password == NULL}};
+        .caller = {.shared = shared, .id = id, .authenticated = shared->password == nullptr}};
     resp_task_init(&session->task);
     session->caller.transaction = &session->task.transaction;
     buf_init(&session->caller.eval.command, RESP_COMMAND_LEN_MAX);
@@ -49,7 +49,7 @@ size_t resp_session_input_len(const struct resp_session *session)
 enum resp_next resp_session_run(struct resp_session *session, uint64_t now_ns)
 {
     while (!session->asking) {
-        if (session->caller.quit || session->fault != NULL) {
+        if (session->caller.quit || session->fault != nullptr) {
             return RESP_NEXT_END;
         }
         if (session->caller.writer.bytes.len >=
@@ -169,7 +169,7 @@ static void finish_command(struct resp_session *session, size_t reply_at)
     if (output->len > reply_at && output->base[reply_at] == '-' && !session->task.relayed &&
         resp_refusals_note(&shared->stats.refusals, session->name, caller->eval.digest,
                            slice_from(output->base + reply_at, output->len - reply_at)) &&
-        shared->on_refusal != NULL) {
+        shared->on_refusal != nullptr) {
         shared->on_refusal(caller);
     }
     if (!session->task.transaction.in_multi) {

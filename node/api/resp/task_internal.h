@@ -10,7 +10,7 @@ void resp_task_ask(struct resp_task *task, enum proto_method method);
 /* Returns the lease in the reply to a read of one key, or NULL if the key has none. */
 static inline const struct lease_view *resp_lease_read(const struct proto_reply *reply)
 {
-    return reply->leases[0].key.base != NULL ? &reply->leases[0] : NULL;
+    return reply->leases[0].key.base != nullptr ? &reply->leases[0] : nullptr;
 }
 
 /* These start a transaction, and continue it with a successful reply or with the answer of the Lua

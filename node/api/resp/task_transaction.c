@@ -92,9 +92,9 @@ static bool guess(struct resp_task *task, struct resp_table *table, struct resp_
     struct slice key = task->action.key;
     struct slice ns = resp_namespace(task->action.database);
     task->guessed = key.len > 0;
-    bool found = task->guessed && (table->may_read == NULL || table->may_read(task, ns)) &&
+    bool found = task->guessed && (table->may_read == nullptr || table->may_read(task, ns)) &&
                  table->peek(table->ctx, ns, key, &lease);
-    resp_draft_begin(&task->draft, found ? &lease : NULL, 0, table->unix_ms(), writer->resp3);
+    resp_draft_begin(&task->draft, found ? &lease : nullptr, 0, table->unix_ms(), writer->resp3);
     return run_draft(task, table, writer);
 }
 
@@ -171,8 +171,8 @@ static bool accept_answer(struct resp_task *task, const struct lua_message *answ
 static bool settle(struct resp_task *task, struct resp_table *table, struct resp_writer *writer)
 {
     struct resp_draft *draft = &task->draft;
-    const char *refusal = draft->refused ? NULL : resp_draft_refusal(draft);
-    if (refusal != NULL) {
+    const char *refusal = draft->refused ? nullptr : resp_draft_refusal(draft);
+    if (refusal != nullptr) {
         buf_clear(&draft->replies.bytes);
         resp_put_error(&draft->replies, "%s", refusal);
         draft->refused = true;
@@ -210,7 +210,7 @@ static bool put_draft(struct resp_task *task, struct resp_writer *writer)
     task->declined = draft->refused;
     task->relayed = !draft->refused;
     if (!draft->refused && draft->key.written) {
-        resp_transaction_observe(transaction, task->action.database, task->action.key, NULL);
+        resp_transaction_observe(transaction, task->action.database, task->action.key, nullptr);
     }
     if (!draft->refused && transaction->in_multi) {
         resp_put_array(writer, transaction->count);

@@ -86,11 +86,11 @@ const char *resp_transaction_add(struct resp_transaction *transaction, uint32_t 
     if (!has_room(transaction, command->len)) {
         return ERROR_FULL;
     }
-    if (key.base != NULL && !choose_key(&transaction->key, database, key)) {
+    if (key.base != nullptr && !choose_key(&transaction->key, database, key)) {
         return ERROR_KEYS;
     }
     append_command(transaction, command);
-    return NULL;
+    return nullptr;
 }
 
 const char *resp_transaction_add_script(struct resp_transaction *transaction, uint32_t database,
@@ -105,13 +105,13 @@ const char *resp_transaction_add_script(struct resp_transaction *transaction, ui
     if (command->base[0] != '*' && command->count > RESP_ARGS_MAX) {
         return "INVALID an inline command may have at most 15 arguments";
     }
-    if (text.base != NULL) {
+    if (text.base != nullptr) {
         append_words(transaction, (const struct slice[]){slice_text("load"), text}, 2);
     }
     append_command(transaction, command);
     transaction->key.database = database;
     transaction->has_script = true;
-    return NULL;
+    return nullptr;
 }
 
 void resp_transaction_run(const struct resp_transaction *transaction, struct string_key *key,
@@ -147,10 +147,10 @@ void resp_transaction_observe(struct resp_transaction *transaction, uint32_t dat
     if (transaction->watch == RESP_WATCH_NONE || !is_key(&transaction->watched, database, name)) {
         return;
     }
-    if (version != NULL && transaction->watch == RESP_WATCH_UNREAD) {
+    if (version != nullptr && transaction->watch == RESP_WATCH_UNREAD) {
         transaction->watch = RESP_WATCH_INTACT;
         transaction->version = *version;
-    } else if (version == NULL || version->token != transaction->version.token ||
+    } else if (version == nullptr || version->token != transaction->version.token ||
                version->expiry_ms != transaction->version.expiry_ms) {
         transaction->watch = RESP_WATCH_CHANGED;
     }

@@ -28,7 +28,7 @@ bool resp_turn_take(struct resp_turn *turn, struct list *heads, uint64_t key_has
 
 struct resp_turn *resp_turn_end(struct resp_turn *turn, struct list *heads)
 {
-    struct resp_turn *next = NULL;
+    struct resp_turn *next = nullptr;
     if (resp_turn_is_due(turn) && list_linked(&turn->queue_link)) {
         next = CONTAINER_OF(turn->queue_link.next, struct resp_turn, queue_link);
         list_append(heads, &next->head_link);

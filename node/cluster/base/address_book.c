@@ -44,7 +44,7 @@ void address_book_destroy(struct address_book *book)
 
 void address_book_load(struct address_book *book)
 {
-    CHECK(book->file == NULL);
+    CHECK(book->file == nullptr);
     char path[CONTEXT_PATH_LEN];
     context_path(book->context, "peers", path);
     book->file = atomic_file_create(book->context->loop, path, on_peers_written, book);
@@ -120,12 +120,12 @@ void address_book_learn(struct address_book *book, uint64_t peer_id, const char 
 bool address_book_is_unneeded(const struct address_book *book, uint64_t peer_id)
 {
     const struct peer *peer = peer_table_find(&book->peers, peer_id);
-    return peer != NULL && peer->need == LINK_NEED_NONE;
+    return peer != nullptr && peer->need == LINK_NEED_NONE;
 }
 
 void address_book_save(struct address_book *book)
 {
-    CHECK(book->file != NULL);
+    CHECK(book->file != nullptr);
     struct buf text;
     write_peers(book, &text);
     atomic_file_write(book->file, buf_slice(&text));

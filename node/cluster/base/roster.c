@@ -74,7 +74,7 @@ void roster_destroy(struct roster *roster)
 
 void roster_load(struct roster *roster)
 {
-    CHECK(roster->file == NULL);
+    CHECK(roster->file == nullptr);
     char path[CONTEXT_PATH_LEN];
     context_path(roster->context, "member", path);
     roster->file = atomic_file_create(roster->context->loop, path, on_member_written, roster);
@@ -163,7 +163,7 @@ unsigned roster_configuration(const struct roster *roster,
                               struct replica_member out_members[REPLICA_MEMBERS_MAX])
 {
     struct dispatch_view known = {0};
-    if (roster->context->dispatch != NULL) {
+    if (roster->context->dispatch != nullptr) {
         dispatch_view(roster->context->dispatch, &known);
     }
     bool outdated = known.spare || roster->context->view.table_stale;

@@ -123,7 +123,7 @@ void bootstrap_round_close(struct bootstrap_round *round)
         struct listed_node *entry = &round->entries[i];
         hang_up(entry);
         credentials_wipe(&entry->reply);
-        if (entry->resolver != NULL) {
+        if (entry->resolver != nullptr) {
             resolver_close(entry->resolver);
         }
     }
@@ -159,7 +159,7 @@ static void ask(struct bootstrap_round *round, unsigned idx)
     if (bootstrap_round_is_self(round, idx)) {
         return;
     }
-    if (entry->resolver != NULL && !resolver_is_busy(entry->resolver)) {
+    if (entry->resolver != nullptr && !resolver_is_busy(entry->resolver)) {
         resolver_look_up(entry->resolver, &entry->endpoint);
     }
     if (entry->found_count == 0) {
@@ -193,7 +193,7 @@ static struct address choose_address(const struct listed_node *entry, bool answe
 static void end_if_answered(struct bootstrap_round *round)
 {
     for (unsigned i = 0; i < round->count; i++) {
-        if (round->entries[i].inquiry != NULL) {
+        if (round->entries[i].inquiry != nullptr) {
             return;
         }
     }
@@ -225,8 +225,8 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
 
 static void hang_up(struct listed_node *entry)
 {
-    if (entry->inquiry != NULL) {
+    if (entry->inquiry != nullptr) {
         inquiry_close(entry->inquiry);
-        entry->inquiry = NULL;
+        entry->inquiry = nullptr;
     }
 }

@@ -63,7 +63,7 @@ bool bootstrap_acceptance_includes(const struct bootstrap_acceptance *acceptance
  * starts Raft without waiting for a leader, since the election may need its vote. */
 static bool follow_members(const struct bootstrap_state *state, struct bootstrap_step *out_step)
 {
-    const struct bootstrap_report *admitting = NULL;
+    const struct bootstrap_report *admitting = nullptr;
     bool met = false;
     for (unsigned i = 0; i < state->count; i++) {
         const struct bootstrap_report *report = &state->reports[i];
@@ -75,7 +75,7 @@ static bool follow_members(const struct bootstrap_state *state, struct bootstrap
         if (report->answer == BOOTSTRAP_ANSWER_MEMBER && !met) {
             *out_step = hold(BOOTSTRAP_HINDRANCE_NO_ADMISSION, i);
             met = true;
-        } else if (report->answer == BOOTSTRAP_ANSWER_ADMITS && admitting == NULL) {
+        } else if (report->answer == BOOTSTRAP_ANSWER_ADMITS && admitting == nullptr) {
             *out_step = act(BOOTSTRAP_ACTION_JOIN, i);
             admitting = report;
             met = true;

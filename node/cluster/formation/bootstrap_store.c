@@ -63,7 +63,8 @@ enum status bootstrap_store_open(struct bootstrap_store *store, char *out_why, s
     char path[CONTEXT_PATH_LEN];
     context_path(store->context, FILE_NAME, path);
     bool absent = false;
-    CHECK(buf_reserve(&store->file, BOOTSTRAP_RECORD_LEN_MAX) != NULL); /* one copy, to be wiped */
+    CHECK(buf_reserve(&store->file, BOOTSTRAP_RECORD_LEN_MAX) !=
+          nullptr); /* one copy, to be wiped */
     enum status st = atomic_file_read(path, &store->file, &absent);
     if (st != STATUS_OK && !absent && !buf_overflown(&store->file)) {
         (void)snprintf(out_why, why_len, "%s: %s", path, strerror(errno));
@@ -136,7 +137,7 @@ const char *bootstrap_store_accept(struct bootstrap_store *store,
     context_path(store->context, FILE_NAME, path);
     struct buf file;
     buf_init(&file, BOOTSTRAP_RECORD_LEN_MAX);
-    CHECK(buf_reserve(&file, BOOTSTRAP_RECORD_LEN_MAX) != NULL); /* one copy, to be wiped */
+    CHECK(buf_reserve(&file, BOOTSTRAP_RECORD_LEN_MAX) != nullptr); /* one copy, to be wiped */
     bootstrap_record_file_encode(record, &file);
     if (buf_overflown(&file) || !keyring_save_now(store->keyring) ||
         atomic_file_replace(path, buf_slice(&file)) != 0) {
@@ -147,7 +148,7 @@ const char *bootstrap_store_accept(struct bootstrap_store *store,
     store->file = file;
     enum status st = bootstrap_record_file_decode(buf_slice(&file), &store->record);
     CHECK(st == STATUS_OK);
-    return NULL;
+    return nullptr;
 }
 
 /* Starts Raft as one of the record's initial voters. The record holds the CA's key, so this node
@@ -243,7 +244,7 @@ static const char *conclude_entry(struct bootstrap_store *store, enum status sta
     }
     forget_record(store);
     keyring_use(store->keyring);
-    return NULL;
+    return nullptr;
 }
 
 /* Deletes the file with the bootstrap record. The file holds a copy of the CA's key, which a CA

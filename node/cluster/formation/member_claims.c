@@ -53,7 +53,8 @@ bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id)
 {
     const struct context *context = claims->context;
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = context->replica != NULL ? roster_configuration(claims->roster, members) : 0;
+    unsigned count =
+        context->replica != nullptr ? roster_configuration(claims->roster, members) : 0;
     bool may_claim = false;
     bool expected = false;
     unsigned voters = 0;
@@ -79,7 +80,7 @@ bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id)
 static bool is_rebuilding(const struct context *context, unsigned voters)
 {
     const struct fsm *fsm = replica_fsm(context->replica);
-    return context->view.identity.generation > 1 && fsm != NULL && fsm_bootstrapped(fsm) &&
+    return context->view.identity.generation > 1 && fsm != nullptr && fsm_bootstrapped(fsm) &&
            voters < fsm_settings(fsm)->voters_wanted;
 }
 
@@ -144,7 +145,7 @@ static void note_conflict(struct member_claims *claims)
 const char *member_claims_why_claimed(const struct member_claims *claims)
 {
     bool valid = loop_now_ns(claims->context->loop) < claims->claimed_until_ns;
-    return valid ? claims->why_claimed : NULL;
+    return valid ? claims->why_claimed : nullptr;
 }
 
 /* Returns true once this node has waited long enough for an existing cluster to contact it, and
@@ -158,11 +159,11 @@ bool member_claims_listen(struct member_claims *claims)
         claims->listen_left_ns = sub_or_zero_u64(claims->listen_left_ns, step_ns);
     }
     claims->listened_ns = links_address(claims->context->links)[0] != '\0' ? now_ns : 0;
-    return claims->listen_left_ns == 0 && member_claims_why_claimed(claims) == NULL;
+    return claims->listen_left_ns == 0 && member_claims_why_claimed(claims) == nullptr;
 }
 
 const char *member_claims_conflict(const struct member_claims *claims)
 {
     bool valid = loop_now_ns(claims->context->loop) < claims->conflict_until_ns;
-    return valid ? claims->conflict : NULL;
+    return valid ? claims->conflict : nullptr;
 }

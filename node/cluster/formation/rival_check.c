@@ -63,7 +63,7 @@ struct rival_check *rival_check_create(struct context *context, struct roster *r
 
 void rival_check_destroy(struct rival_check *check)
 {
-    CHECK(check->round == NULL);
+    CHECK(check->round == nullptr);
     buf_deinit(&check->question);
     free(check);
 }
@@ -80,7 +80,7 @@ void rival_check_update(struct rival_check *check)
         rival_check_abort(check);
         memset(check->rival_left_ns, 0, sizeof check->rival_left_ns);
         check->has_asked = true;
-    } else if (check->round == NULL) {
+    } else if (check->round == nullptr) {
         begin_rounds(check);
     }
     unsigned rivals = 0;
@@ -173,20 +173,20 @@ static void describe_rival(struct rival_check *check, unsigned idx)
 
 const char *rival_check_conflict(const struct rival_check *check)
 {
-    return check->conflict[0] != '\0' ? check->conflict : NULL;
+    return check->conflict[0] != '\0' ? check->conflict : nullptr;
 }
 
 const char *rival_check_why_fenced(const struct rival_check *check)
 {
     return check->fence == STATUS_QUARANTINED ? "another cluster answers at an address of --join"
-           : check->fence == STATUS_OK        ? NULL
+           : check->fence == STATUS_OK        ? nullptr
                                               : "asking the nodes of --join for another cluster";
 }
 
 void rival_check_abort(struct rival_check *check)
 {
-    if (check->round != NULL) {
+    if (check->round != nullptr) {
         bootstrap_round_close(check->round);
-        check->round = NULL;
+        check->round = nullptr;
     }
 }

@@ -102,7 +102,7 @@ bool succession_is_pending(const struct succession *succession)
 {
     const struct config *config = &succession->context->config;
     if (succession->was_ready || succession->complete || config->ephemeral || config->no_vote ||
-        discovery_gossip(succession->discovery) == NULL) {
+        discovery_gossip(succession->discovery) == nullptr) {
         return false;
     }
     return (config->bootstrap_expect > 0 && find_predecessor(succession, ROLE_VOTER) != 0) ||
@@ -135,7 +135,7 @@ static bool awaits_table(const struct succession *succession)
 static bool is_listed(const struct members_view *view, uint64_t id)
 {
     const struct swim_member *member = swim_find(view->swim, id);
-    return member != NULL && member->about.listed;
+    return member != nullptr && member->about.listed;
 }
 
 /* Returns true if the leader has yet to admit this node, or to complete its promotion. A listed
@@ -170,7 +170,7 @@ static bool awaits_role(const struct succession *succession)
  * ephemeral node may share its name with any other. */
 static uint64_t find_predecessor(const struct succession *succession, enum role role_min)
 {
-    if (discovery_gossip(succession->discovery) == NULL) {
+    if (discovery_gossip(succession->discovery) == nullptr) {
         return 0;
     }
     struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
@@ -183,7 +183,7 @@ static uint64_t find_predecessor(const struct succession *succession, enum role 
         if (configuration[i].id == view.self_id) {
             configured = true;
         } else if (!configuration[i].link_up && configuration[i].role >= role_min &&
-                   !node_id_is_ephemeral(configuration[i].id) && member != NULL &&
+                   !node_id_is_ephemeral(configuration[i].id) && member != nullptr &&
                    is_predecessor(succession->context, &member->about)) {
             found_id = configuration[i].id;
         }
@@ -199,7 +199,7 @@ static bool is_predecessor(const struct context *context, const struct member_ab
     if (context->config.name[0] != '\0') {
         return strcmp(about->name, context->config.name) == 0;
     }
-    bool unnamed = about->name[0] == '\0' || strchr(about->name, ':') != NULL;
+    bool unnamed = about->name[0] == '\0' || strchr(about->name, ':') != nullptr;
     bool fixed = strcmp(context->config.advertise, links_address(context->links)) == 0 ||
                  context->config.advertise[0] == '\0';
     return unnamed && fixed && strcmp(about->address, links_address(context->links)) == 0;
@@ -210,6 +210,7 @@ static void on_done(void *call, enum status status, const char *text)
     struct succession *succession = call;
     LOG_EVENT(succession->context->log, status == STATUS_OK ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG,
               status == STATUS_OK ? "predecessor_removed" : "predecessor_stays",
-              log_id("member", succession->removing_id), log_text("why", text != NULL ? text : ""));
+              log_id("member", succession->removing_id),
+              log_text("why", text != nullptr ? text : ""));
     succession->removing_id = 0;
 }

@@ -44,7 +44,7 @@ struct forgetter *forgetter_create(struct replica *replica)
 
 void forgetter_destroy(struct forgetter *forgetter)
 {
-    CHECK(forgetter->awaited == NULL);
+    CHECK(forgetter->awaited == nullptr);
     result_decoder_destroy(forgetter->decoder);
     free(forgetter);
 }
@@ -54,7 +54,7 @@ bool forgetter_prepare(struct forgetter *forgetter, uint64_t node_id, uint64_t t
     if (forgetter->origin != 0 && forgetter->term == term) {
         return true;
     }
-    if (forgetter->awaited != NULL) {
+    if (forgetter->awaited != nullptr) {
         return false;
     }
     forgetter->origin = 0;
@@ -71,17 +71,17 @@ bool forgetter_prepare(struct forgetter *forgetter, uint64_t node_id, uint64_t t
 
 void forgetter_forget(struct forgetter *forgetter, uint64_t retention_ms)
 {
-    if (forgetter->awaited == NULL) {
-        forgetter->awaited =
-            propose_pair(forgetter, SETTING_IDX(tombstone_retention_ms), retention_ms, NULL, NULL);
+    if (forgetter->awaited == nullptr) {
+        forgetter->awaited = propose_pair(forgetter, SETTING_IDX(tombstone_retention_ms),
+                                          retention_ms, nullptr, nullptr);
     }
 }
 
 bool forgetter_trim(struct forgetter *forgetter, uint64_t departures_max,
                     const struct replica_command *command)
 {
-    return propose_pair(forgetter, SETTING_IDX(departures_max), departures_max, command, NULL) !=
-           NULL;
+    return propose_pair(forgetter, SETTING_IDX(departures_max), departures_max, command, nullptr) !=
+           nullptr;
 }
 
 /* Any command on a key first removes its expired lease. This one does nothing else, since no lease
@@ -96,7 +96,7 @@ void forgetter_trim_expired(struct forgetter *forgetter, uint64_t departures_max
         .keys = &(struct key_item){.key = key, .has_if_token = true, .if_token = 0},
         .key_count = 1,
     };
-    (void)propose_pair(forgetter, SETTING_IDX(departures_max), departures_max, NULL, &release);
+    (void)propose_pair(forgetter, SETTING_IDX(departures_max), departures_max, nullptr, &release);
 }
 
 /* Proposes to lower a setting to `value` and to restore it, with the caller's command `others` or
@@ -112,9 +112,9 @@ static struct replica_proposal *propose_pair(struct forgetter *forgetter, unsign
     struct replica_command commands[3];
     uint32_t count = 0;
     commands[count++] = make_configure(forgetter, setting_idx, min_u64(value, present));
-    if (others != NULL) {
+    if (others != nullptr) {
         commands[count++] = *others;
-    } else if (own != NULL) {
+    } else if (own != nullptr) {
         commands[count++] = make_numbered(forgetter, own);
     }
     commands[count++] = make_configure(forgetter, setting_idx, present);
@@ -126,7 +126,7 @@ static struct replica_proposal *propose_pair(struct forgetter *forgetter, unsign
             free_command(commands[i].proposal);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct replica_command make_configure(struct forgetter *forgetter, unsigned setting_idx,
@@ -171,7 +171,7 @@ static void on_done(struct replica_proposal *proposal, enum status status, struc
 {
     struct forgetter *forgetter = proposal->ctx;
     if (forgetter->awaited == proposal) {
-        forgetter->awaited = NULL;
+        forgetter->awaited = nullptr;
     }
     free_command(proposal);
     struct result result;

@@ -159,7 +159,7 @@ void memory_control_release(struct memory_control *control, struct memory_claim 
     CHECK(control->growth_len >= claim->growth_len);
     control->growth_len -= claim->growth_len;
     control->configure_count -= claim->configures ? 1 : 0;
-    if (claim->ending_count != NULL) {
+    if (claim->ending_count != nullptr) {
         --*claim->ending_count;
     }
     *claim = (struct memory_claim){0};
@@ -190,10 +190,10 @@ struct slice memory_control_explain(struct memory_control *control)
 static void replan(struct memory_control *control, uint64_t memory_len)
 {
     const struct fsm *fsm = replica_fsm(control->replica);
-    control->plan = memory_plan_of(memory_len, fsm == NULL ? 0 : fsm_memory_cost(fsm));
+    control->plan = memory_plan_of(memory_len, fsm == nullptr ? 0 : fsm_memory_cost(fsm));
     struct memory_gate gate = gate_of(control);
     uint64_t half_len = min_u64(control->plan.budget_len, control->cluster_budget_len) / 2;
-    bool trims = fsm != NULL && memory_gate_trims_departures(&gate);
+    bool trims = fsm != nullptr && memory_gate_trims_departures(&gate);
     control->roomy_len = trims ? 0 : sub_or_zero_u64(half_len, control->plan.used_len);
     replica_set_memory(control->replica, (struct replica_memory){
                                              .tables_len_max = control->plan.budget_len,
@@ -261,7 +261,7 @@ static uint32_t *ending_count_of(struct memory_control *control, struct slice ns
 
 static bool leads(const struct memory_control *control)
 {
-    return view_replica(control->view)->serving && replica_fsm(control->replica) != NULL;
+    return view_replica(control->view)->serving && replica_fsm(control->replica) != nullptr;
 }
 
 static struct memory_gate gate_of(const struct memory_control *control)

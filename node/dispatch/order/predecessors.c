@@ -95,7 +95,7 @@ void predecessors_peer_up(struct predecessors *predecessors, uint64_t peer_id, b
 void predecessors_peer_down(struct predecessors *predecessors, uint64_t peer_id)
 {
     struct peer *peer = find_peer(predecessors, peer_id);
-    if (peer != NULL) {
+    if (peer != nullptr) {
         forget_peer(peer);
     }
 }
@@ -109,14 +109,14 @@ void predecessors_note_forward(struct predecessors *predecessors, struct pending
 bool predecessors_block_write(const struct predecessors *predecessors, uint64_t peer_id)
 {
     const struct peer *peer = find_peer(predecessors, peer_id);
-    return peer != NULL && (peer->awaited_round > predecessors->ended_round ||
-                            peer->answered_round < predecessors->ended_round);
+    return peer != nullptr && (peer->awaited_round > predecessors->ended_round ||
+                               peer->answered_round < predecessors->ended_round);
 }
 
 bool predecessors_block_read(const struct predecessors *predecessors, uint64_t peer_id)
 {
     const struct peer *peer = find_peer(predecessors, peer_id);
-    return peer != NULL && must_wait_to_read(predecessors, peer);
+    return peer != nullptr && must_wait_to_read(predecessors, peer);
 }
 
 bool predecessors_probe_answered(struct predecessors *predecessors, uint64_t peer_id,
@@ -126,7 +126,7 @@ bool predecessors_probe_answered(struct predecessors *predecessors, uint64_t pee
         return false;
     }
     struct peer *peer = find_peer(predecessors, peer_id);
-    if (peer != NULL && ticket > peer->answered_round) {
+    if (peer != nullptr && ticket > peer->answered_round) {
         uint64_t now_ns = view_now_ns(predecessors->view);
         if (now_ns - peer->silent_since_ns >= timeout_ns(predecessors, TIMEOUT_ANSWER)) {
             predecessors->slow_until_ns = now_ns + SLOW_PEER_NS;
@@ -246,7 +246,7 @@ static bool must_wait_to_read(const struct predecessors *predecessors, const str
 {
     struct list *oldest = list_first(&predecessors->forwards);
     return peer->awaited_round > predecessors->ended_round ||
-           (oldest != NULL &&
+           (oldest != nullptr &&
             CONTAINER_OF(oldest, struct pending_forward, link)->number <= peer->awaited_forward);
 }
 
@@ -263,13 +263,13 @@ static struct peer *find_peer(const struct predecessors *predecessors, uint64_t 
             return CONTAINER_OF(link, struct peer, link);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct peer *find_or_add_peer(struct predecessors *predecessors, uint64_t id)
 {
     struct peer *peer = find_peer(predecessors, id);
-    if (peer == NULL) {
+    if (peer == nullptr) {
         peer = xmalloc(sizeof *peer);
         *peer = (struct peer){.id = id, .answered_round = predecessors->begun_round};
         list_init(&peer->link);
@@ -286,7 +286,7 @@ static void forget_peer(struct peer *peer)
 
 static void forget_peers(struct predecessors *predecessors)
 {
-    for (struct list *link; (link = list_pop(&predecessors->peers)) != NULL;) {
+    for (struct list *link; (link = list_pop(&predecessors->peers)) != nullptr;) {
         free(CONTAINER_OF(link, struct peer, link));
     }
 }

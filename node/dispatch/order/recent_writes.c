@@ -40,13 +40,13 @@ static uint64_t lock_name_of(const struct op *op, uint64_t key_name);
 void recent_writes_deinit(struct recent_writes *writes)
 {
     free(writes->buckets);
-    writes->buckets = NULL;
+    writes->buckets = nullptr;
 }
 
 void recent_writes_add(struct recent_writes *writes, const struct op *op, uint64_t source,
                        uint64_t count)
 {
-    if (writes->buckets == NULL) {
+    if (writes->buckets == nullptr) {
         writes->buckets = xcalloc(BUCKET_COUNT, sizeof *writes->buckets);
     }
     uint64_t key_name = key_name_of(op);
@@ -65,7 +65,7 @@ void recent_writes_add(struct recent_writes *writes, const struct op *op, uint64
 uint64_t recent_writes_last(const struct recent_writes *writes, const struct op *op,
                             uint64_t except)
 {
-    if (writes->buckets == NULL) {
+    if (writes->buckets == nullptr) {
         return 0;
     }
     bool replaces = op->kind == OP_KIND_TAKE || op->kind == OP_KIND_SWAP;

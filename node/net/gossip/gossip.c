@@ -56,7 +56,7 @@ static bool socket_name(const char *text, bool dual_stack, struct sockaddr_stora
         memcpy(&mapped.ip[12], address.ip, sizeof(struct in_addr));
         address = mapped;
     }
-    if (inet_ntop(address.v6 ? AF_INET6 : AF_INET, address.ip, ip, sizeof ip) == NULL) {
+    if (inet_ntop(address.v6 ? AF_INET6 : AF_INET, address.ip, ip, sizeof ip) == nullptr) {
         return false;
     }
     return address.v6 ? uv_ip6_addr(ip, address.port, (struct sockaddr_in6 *)(void *)out_name) == 0
@@ -131,7 +131,7 @@ enum status gossip_open(struct loop *loop, const char *listen,
     gossip->timer = loop_timer_create(loop, on_timer, gossip);
     enum status status = open_socket(gossip, listen, out_why);
     if (status != STATUS_OK) {
-        gossip_close(gossip, NULL, NULL);
+        gossip_close(gossip, nullptr, nullptr);
         return status;
     }
     *out_gossip = gossip;
@@ -140,9 +140,9 @@ enum status gossip_open(struct loop *loop, const char *listen,
 
 void gossip_begin(struct gossip *gossip, const struct gossip_options *options)
 {
-    CHECK(gossip->swim == NULL && options->boot_counter > 0);
+    CHECK(gossip->swim == nullptr && options->boot_counter > 0);
     gossip->seal = seal_create(options->identity, options->self_id, options->boot_counter);
-    CHECK(gossip->seal != NULL);
+    CHECK(gossip->seal != nullptr);
     gossip->timeouts = options->timeouts;
     gossip->self_id = options->self_id;
     struct swim_config config = {
@@ -160,8 +160,8 @@ void gossip_end(struct gossip *gossip)
     loop_timer_set(gossip->timer, UINT64_MAX);
     swim_destroy(gossip->swim);
     seal_destroy(gossip->seal);
-    gossip->swim = NULL;
-    gossip->seal = NULL;
+    gossip->swim = nullptr;
+    gossip->seal = nullptr;
     gossip->has_key = false;
 }
 
@@ -174,7 +174,7 @@ static void on_socket_closed(uv_handle_t *handle)
     seal_destroy(gossip->seal);
     buf_deinit(&gossip->output);
     free(gossip);
-    if (cb != NULL) {
+    if (cb != nullptr) {
         cb(ctx);
     }
 }
@@ -193,10 +193,10 @@ static void on_datagram(uv_udp_t *socket, ssize_t len, const uv_buf_t *bytes,
                         const struct sockaddr *from, unsigned flags)
 {
     struct gossip *gossip = socket->data;
-    if (len <= 0 || from == NULL) {
+    if (len <= 0 || from == nullptr) {
         return; /* nothing more to read, or an error of something that was sent */
     }
-    if (gossip->seal == NULL) {
+    if (gossip->seal == nullptr) {
         gossip->stats.foreign++;
         return;
     }
@@ -244,7 +244,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
 {
     struct gossip *gossip = ctx;
     struct swim_effect effect;
-    if (gossip->timeouts != NULL) {
+    if (gossip->timeouts != nullptr) {
         swim_set_timeout(gossip->swim, timeouts_ns(gossip->timeouts, TIMEOUT_ANSWER));
     }
     swim_tick(gossip->swim, now_ns);

@@ -64,7 +64,7 @@ struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_
                          uint64_t boot_counter)
 {
     if (sodium_init() < 0) {
-        return NULL;
+        return nullptr;
     }
     struct seal *seal = xcalloc(1, sizeof *seal);
     seal->self_id = self_id;
@@ -91,7 +91,7 @@ void seal_raise_boot_counter(struct seal *seal, uint64_t boot_counter)
 
 void seal_destroy(struct seal *seal)
 {
-    if (seal == NULL) {
+    if (seal == nullptr) {
         return;
     }
     buf_deinit(&seal->plain);
@@ -126,7 +126,7 @@ void seal_open_key(const struct cluster_identity *identity, struct seal_key *out
 uint32_t seal_key_mark(const struct seal_key *key)
 {
     uint8_t hash[crypto_generichash_BYTES];
-    CHECK(crypto_generichash(hash, sizeof hash, key->bytes, sizeof key->bytes, NULL, 0) == 0);
+    CHECK(crypto_generichash(hash, sizeof hash, key->bytes, sizeof key->bytes, nullptr, 0) == 0);
     return (uint32_t)bytes_load_u64(hash);
 }
 
@@ -147,11 +147,11 @@ void seal_write(struct seal *seal, uint64_t to_id, struct slice packet, struct b
     buf_append_u32(out, seal->marks[0]);
     buf_append(out, nonce, sizeof nonce);
     uint8_t *ciphertext = buf_reserve(out, seal->plain.len + TAG_LEN);
-    CHECK(ciphertext != NULL);
+    CHECK(ciphertext != nullptr);
     unsigned long long len = 0;
     CHECK(crypto_aead_xchacha20poly1305_ietf_encrypt(
               ciphertext, &len, seal->plain.base, seal->plain.len, seal->bound, sizeof seal->bound,
-              NULL, nonce, seal->keys[0].bytes) == 0);
+              nullptr, nonce, seal->keys[0].bytes) == 0);
     buf_commit(out, (size_t)len);
 }
 
@@ -175,9 +175,9 @@ enum seal_verdict seal_read(struct seal *seal, struct slice datagram, uint64_t *
     size_t ciphertext_len = datagram.len - HEAD_LEN;
     uint8_t *plain = buf_reserve(&seal->plain, ciphertext_len);
     unsigned long long len = 0;
-    if (plain == NULL ||
+    if (plain == nullptr ||
         crypto_aead_xchacha20poly1305_ietf_decrypt(
-            plain, &len, NULL, &datagram.base[HEAD_LEN], ciphertext_len, seal->bound,
+            plain, &len, nullptr, &datagram.base[HEAD_LEN], ciphertext_len, seal->bound,
             sizeof seal->bound, &datagram.base[1 + MARK_LEN], seal->keys[which].bytes) != 0) {
         return SEAL_VERDICT_FORGED;
     }

@@ -87,7 +87,7 @@ struct swim *swim_create(const struct swim_config *config, uint64_t now_ns)
 
 void swim_destroy(struct swim *swim)
 {
-    if (swim == NULL) {
+    if (swim == nullptr) {
         return;
     }
     swim_members_deinit(swim);
@@ -112,7 +112,7 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
 {
     struct mp_reader reader = mp_reader_of(bytes);
     struct packet packet;
-    bool unknown_ephemeral = node_id_is_ephemeral(from_id) && swim_entry(swim, from_id) == NULL;
+    bool unknown_ephemeral = node_id_is_ephemeral(from_id) && swim_entry(swim, from_id) == nullptr;
     if (from_id == swim->self.member.id || unknown_ephemeral ||
         packet_read(&reader, &packet) != STATUS_OK || !packet_is_valid(reader)) {
         swim->stats.refused++;
@@ -126,11 +126,11 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
         swim_believe(swim, &rumour, now_ns);
     }
     struct swim_entry *from = swim_entry(swim, from_id);
-    if (suspected && from != NULL) { /* even if already refuted: our refutation was lost */
+    if (suspected && from != nullptr) { /* even if already refuted: our refutation was lost */
         from->knows_us = false;
         swim_send(swim, from_id, PACKET_TYPE_NEWS, 0, 0);
     }
-    if (from == NULL) { /* it sends its member_about once it finds that we do not answer */
+    if (from == nullptr) { /* it sends its member_about once it finds that we do not answer */
         swim->stats.refused++;
         return;
     }
@@ -149,7 +149,7 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
 void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
 {
     struct swim_entry *entry = swim_entry(swim, id);
-    if (entry == NULL || entry->member.link == link) {
+    if (entry == nullptr || entry->member.link == link) {
         return;
     }
     /* An outage explains the latest missed probes, but not those from long before it. */
@@ -177,7 +177,7 @@ void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
 void swim_probe(struct swim *swim, uint64_t id, uint64_t now_ns)
 {
     const struct swim_entry *entry = swim_entry(swim, id);
-    if (entry != NULL && entry->member.state == MEMBER_STATE_ALIVE) {
+    if (entry != nullptr && entry->member.state == MEMBER_STATE_ALIVE) {
         (void)probe_begin(swim, id, now_ns);
     }
 }
@@ -235,10 +235,10 @@ void swim_tick(struct swim *swim, uint64_t now_ns)
     }
     if (now_ns >= swim->revive_ns) {
         struct swim_entry *dead = random_member(swim, is_dead);
-        swim->revive_ns = dead == NULL ? UINT64_MAX : now_ns + SWIM_REVIVE_NS;
-        if (dead != NULL && dead->member.link == SWIM_LINK_UP) {
+        swim->revive_ns = dead == nullptr ? UINT64_MAX : now_ns + SWIM_REVIVE_NS;
+        if (dead != nullptr && dead->member.link == SWIM_LINK_UP) {
             swim->exchange_id = dead->member.id;
-        } else if (dead != NULL) {
+        } else if (dead != nullptr) {
             swim_send(swim, dead->member.id, PACKET_TYPE_PING, 0, dead->member.id);
         }
     }
@@ -270,13 +270,13 @@ bool swim_next_effect(struct swim *swim, uint64_t now_ns, struct swim_effect *ou
     }
     const struct swim_entry *entry = swim_entry(swim, swim->exchange_id);
     swim->exchange_id = 0;
-    if (entry != NULL) {
+    if (entry != nullptr) {
         out_effect->kind = SWIM_EFFECT_KIND_EXCHANGE;
         out_effect->member = &entry->member;
         return true;
     }
     struct list *link = list_pop(&swim->changed);
-    if (link == NULL) {
+    if (link == nullptr) {
         return false;
     }
     out_effect->kind = SWIM_EFFECT_KIND_CHANGED;
@@ -307,7 +307,7 @@ const struct swim_member *swim_find(const struct swim *swim, uint64_t id)
         return &swim->self.member;
     }
     const struct swim_entry *entry = swim_entry(swim, id);
-    return entry == NULL ? NULL : &entry->member;
+    return entry == nullptr ? nullptr : &entry->member;
 }
 
 bool swim_is_tcp_only(const struct swim_member *member, uint64_t now_ns)
@@ -327,12 +327,12 @@ void swim_stats(const struct swim *swim, struct swim_stats *out_stats)
 static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *packet)
 {
     struct swim_entry *subject = swim_entry(swim, packet->subject_id);
-    if (from_id == packet->subject_id && subject != NULL) {
+    if (from_id == packet->subject_id && subject != nullptr) {
         subject->member.answers = true;
         subject->member.probed_ns = 0;
         subject->misses = 0;
         subject->knows_us = true;
-    } else if (subject != NULL) {
+    } else if (subject != nullptr) {
         subject->voucher_id = from_id;
     }
     for (unsigned i = 0; i < PROBES_MAX; i++) {
@@ -341,7 +341,7 @@ static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *p
             probe->subject_id != packet->subject_id) {
             continue;
         }
-        if (from_id == packet->subject_id && subject != NULL) {
+        if (from_id == packet->subject_id && subject != nullptr) {
             subject->member.confirmed = true;
         }
         if (probe->for_id != 0) {
@@ -360,7 +360,7 @@ static void take_ask(struct swim *swim, uint64_t from_id, const struct packet *p
                      uint64_t now_ns)
 {
     struct swim_entry *subject = swim_entry(swim, packet->subject_id);
-    if (subject == NULL) {
+    if (subject == nullptr) {
         return;
     }
     if (subject->member.link == SWIM_LINK_UP) {
@@ -368,7 +368,7 @@ static void take_ask(struct swim *swim, uint64_t from_id, const struct packet *p
         return;
     }
     struct probe *probe = probe_begin(swim, packet->subject_id, now_ns);
-    if (probe != NULL) {
+    if (probe != nullptr) {
         probe->for_id = from_id;
         probe->for_number = packet->number;
     }
@@ -389,14 +389,14 @@ static struct probe *probe_begin(struct swim *swim, uint64_t subject_id, uint64_
             .start_ns = now_ns,
         };
         struct swim_entry *subject = swim_entry(swim, subject_id);
-        if (subject != NULL && subject->member.link == SWIM_LINK_UP &&
+        if (subject != nullptr && subject->member.link == SWIM_LINK_UP &&
             subject->member.probed_ns == 0) {
             subject->member.probed_ns = now_ns;
         }
         swim_send(swim, subject_id, PACKET_TYPE_PING, probe->number, subject_id);
         return probe;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void probes_turn(struct swim *swim, uint64_t now_ns)
@@ -429,12 +429,12 @@ static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe
 static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns)
 {
     struct swim_entry *subject = swim_entry(swim, probe->subject_id);
-    if (subject != NULL && ++subject->misses >= MISSES_MAX) {
+    if (subject != nullptr && ++subject->misses >= MISSES_MAX) {
         subject->member.answers = false;
     }
     probe->start_ns = now_ns - SWIM_DIRECT_NS * swim_timeout_factor(swim, subject);
     probe->asked_others = true;
-    uint64_t voucher_id = subject == NULL ? 0 : subject->voucher_id;
+    uint64_t voucher_id = subject == nullptr ? 0 : subject->voucher_id;
     unsigned asked = 0;
     if (voucher_id != 0) {
         swim_send(swim, voucher_id, PACKET_TYPE_ASK, probe->number, probe->subject_id);
@@ -461,7 +461,7 @@ static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
     }
     probe->number = 0;
     swim->health += !received_any && swim->health < HEALTH_MAX ? 1 : 0;
-    if (subject == NULL) {
+    if (subject == nullptr) {
         return;
     }
     subject->unanswered = true;
@@ -493,16 +493,16 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
 {
     struct swim_entry *entry = swim_entry(swim, swim->urgent_id);
     swim->urgent_id = 0;
-    if (entry == NULL) {
+    if (entry == nullptr) {
         entry = relinked(swim);
     }
-    if (entry == NULL) {
+    if (entry == nullptr) {
         entry = successor_due(swim);
     }
-    if (entry == NULL) {
+    if (entry == nullptr) {
         entry = next_in_order(swim);
     }
-    if (entry != NULL) {
+    if (entry != nullptr) {
         (void)probe_begin(swim, entry->member.id, now_ns);
     }
 }
@@ -512,12 +512,12 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
  * with the fewest missed probes comes first. */
 static struct swim_entry *relinked(const struct swim *swim)
 {
-    struct swim_entry *found = NULL;
+    struct swim_entry *found = nullptr;
     for (uint32_t i = 0; i < swim->count; i++) {
         struct swim_entry *entry = swim->entries[i];
         if (entry->member.link == SWIM_LINK_UP && !entry->member.answers &&
             entry->member.state != MEMBER_STATE_DEAD &&
-            entry->misses < (found != NULL ? found->misses : MISSES_MAX)) {
+            entry->misses < (found != nullptr ? found->misses : MISSES_MAX)) {
             found = entry;
         }
     }
@@ -533,12 +533,12 @@ static struct swim_entry *successor_due(struct swim *swim)
 {
     swim->successors_turn = !swim->successors_turn;
     if (!swim->successors_turn || swim->health > 0 || swim_count(swim) < SWIM_RING_MEMBERS_MIN) {
-        return NULL;
+        return nullptr;
     }
     struct swim_entry *successor = swim_successor(swim);
     bool due =
-        successor != NULL && successor->member.link != SWIM_LINK_UP && needs_probes(successor);
-    return due ? successor : NULL;
+        successor != nullptr && successor->member.link != SWIM_LINK_UP && needs_probes(successor);
+    return due ? successor : nullptr;
 }
 
 /* Returns the next member that needs probes, or NULL. Each round probes every such member once
@@ -559,7 +559,7 @@ static struct swim_entry *next_in_order(struct swim *swim)
             return swim->order[swim->order_at - 1];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Restarts the probes' timeouts and extends the suspicions after this node stalled for `late_ns`,
@@ -582,7 +582,7 @@ static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns)
 static struct swim_entry *random_member(struct swim *swim, bool (*fits)(const struct swim_entry *))
 {
     if (swim->count == 0) {
-        return NULL;
+        return nullptr;
     }
     uint32_t start = (uint32_t)rng_below(&swim->rng, swim->count);
     for (uint32_t i = 0; i < swim->count; i++) {
@@ -591,7 +591,7 @@ static struct swim_entry *random_member(struct swim *swim, bool (*fits)(const st
             return entry;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_dead(const struct swim_entry *entry)
@@ -621,7 +621,7 @@ static void send_news(struct swim *swim)
 {
     for (unsigned i = 0; i < NEWS_RECEIVERS; i++) {
         const struct swim_entry *entry = random_member(swim, is_living);
-        if (entry != NULL) {
+        if (entry != nullptr) {
             swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
         }
     }
@@ -634,7 +634,7 @@ static void exchange(struct swim *swim, uint64_t now_ns)
     swim_forget_old(swim, now_ns);
     const struct swim_entry *entry = random_member(swim, is_direct);
     swim->exchange_id =
-        entry == NULL || entry->member.link == SWIM_LINK_DOWN ? 0 : entry->member.id;
+        entry == nullptr || entry->member.link == SWIM_LINK_DOWN ? 0 : entry->member.id;
     bool early = swim->exchanges++ < EXCHANGES_EARLY;
     uint64_t pause_ns = early ? EXCHANGE_EARLY_NS : EXCHANGE_NS;
     swim->exchange_ns = now_ns + pause_ns / 2 + rng_below(&swim->rng, pause_ns);
@@ -650,7 +650,7 @@ static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *
         swim->parcel_first = (swim->parcel_first + 1) % PARCELS_MAX;
         swim->parcel_count--;
         const struct swim_entry *to = swim_entry(swim, parcel->to_id);
-        if (to == NULL) {
+        if (to == nullptr) {
             continue;
         }
         buf_clear(&swim->bytes);
@@ -684,7 +684,7 @@ static void write_news(struct swim *swim, uint64_t now_ns)
     struct list sent;
     list_init(&sent);
     struct list *link;
-    while ((link = list_first(&swim->news)) != NULL) {
+    while ((link = list_first(&swim->news)) != nullptr) {
         struct swim_entry *entry = CONTAINER_OF(link, struct swim_entry, news);
         struct rumour rumour =
             swim_rumour_of(entry, entry->member.state == MEMBER_STATE_ALIVE, now_ns);
@@ -696,7 +696,7 @@ static void write_news(struct swim *swim, uint64_t now_ns)
             list_append(&sent, link);
         }
     }
-    while ((link = list_pop(&sent)) != NULL) {
+    while ((link = list_pop(&sent)) != nullptr) {
         list_append(&swim->news, link);
     }
 }

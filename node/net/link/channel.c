@@ -63,7 +63,7 @@ struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dia
     };
     struct channel *channel = xcalloc(1, sizeof *channel);
     channel->conn = conn_create(pool, CONN_KIND_TCP, &below, channel);
-    channel->session = tls != NULL ? tls_session_create(tls, dialled) : NULL;
+    channel->session = tls != nullptr ? tls_session_create(tls, dialled) : nullptr;
     channel->dialled = dialled;
     channel->callbacks = *callbacks;
     channel->ctx = ctx;
@@ -84,7 +84,7 @@ void channel_pace(struct channel *channel, struct channel_pacer *pacer)
 void channel_pacer_resume(struct channel_pacer *pacer)
 {
     struct list *first;
-    while ((first = list_pop(&pacer->waiting)) != NULL) {
+    while ((first = list_pop(&pacer->waiting)) != nullptr) {
         struct channel *channel = CONTAINER_OF(first, struct channel, waiting);
         conn_read(channel->conn);
         shake_hands(channel, buf_slice(&channel->deferred));
@@ -102,40 +102,40 @@ void channel_allow_plaintext(struct channel *channel)
 
 void channel_use_secret(struct channel *channel, const struct tls_secret *secret)
 {
-    CHECK(channel->session != NULL);
+    CHECK(channel->session != nullptr);
     tls_session_use_secret(channel->session, secret);
 }
 
 bool channel_proves_secret(const struct channel *channel)
 {
-    return channel->session != NULL && tls_session_proves_secret(channel->session);
+    return channel->session != nullptr && tls_session_proves_secret(channel->session);
 }
 
 void channel_claim(struct channel *channel, const uint8_t cluster_id[CLUSTER_ID_LEN])
 {
-    if (channel->session != NULL) {
+    if (channel->session != nullptr) {
         tls_session_claim(channel->session, cluster_id);
     }
 }
 
 bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUSTER_ID_LEN])
 {
-    return channel->session != NULL && tls_session_claimed(channel->session, out_cluster_id);
+    return channel->session != nullptr && tls_session_claimed(channel->session, out_cluster_id);
 }
 
 bool channel_is_of_client(const struct channel *channel)
 {
-    return channel->session != NULL && tls_session_is_of_client(channel->session);
+    return channel->session != nullptr && tls_session_is_of_client(channel->session);
 }
 
 bool channel_met_other_cluster(const struct channel *channel)
 {
-    return channel->session != NULL && tls_session_met_other_cluster(channel->session);
+    return channel->session != nullptr && tls_session_met_other_cluster(channel->session);
 }
 
 bool channel_uses_tls(const struct channel *channel)
 {
-    return channel->session != NULL;
+    return channel->session != nullptr;
 }
 
 struct uv_stream_s *channel_stream(struct channel *channel)
@@ -152,7 +152,7 @@ static void send_ciphertext(struct channel *channel)
 
 void channel_start(struct channel *channel)
 {
-    if (channel->session != NULL && channel->dialled) {
+    if (channel->session != nullptr && channel->dialled) {
         tls_session_begin(channel->session, &channel->ciphertext);
         send_ciphertext(channel);
         conn_flush(channel->conn);
@@ -164,7 +164,7 @@ void channel_start(struct channel *channel)
 
 void channel_send(struct channel *channel, struct slice bytes)
 {
-    if (channel->session == NULL) {
+    if (channel->session == nullptr) {
         conn_send(channel->conn, bytes);
     } else if (!channel->ended && !conn_closing(channel->conn)) {
         buf_append(&channel->output, bytes.base, bytes.len);
@@ -193,7 +193,7 @@ static void encrypt_output(struct channel *channel)
 
 void channel_flush(struct channel *channel)
 {
-    bool sealing = channel->session != NULL && tls_session_ready(channel->session);
+    bool sealing = channel->session != nullptr && tls_session_ready(channel->session);
     do {
         if (conn_closing(channel->conn) || conn_writing(channel->conn)) {
             return;
@@ -242,14 +242,14 @@ static void give_on(struct channel *channel, size_t retained_before)
 static size_t on_bytes(void *ctx, struct slice bytes)
 {
     struct channel *channel = ctx;
-    if (channel->session == NULL) {
+    if (channel->session == nullptr) {
         return channel->callbacks.on_bytes(channel->ctx, bytes);
     }
     if (channel->ended) {
         return bytes.len;
     }
     struct channel_pacer *pacer = channel->pacer;
-    if (pacer == NULL || tls_session_ready(channel->session) || channel->allows_clear) {
+    if (pacer == nullptr || tls_session_ready(channel->session) || channel->allows_clear) {
         return decrypt(channel, bytes);
     }
     if (pacer->spent_ns < HANDSHAKES_NS && list_empty(&pacer->waiting)) {
@@ -280,7 +280,7 @@ static size_t decrypt(struct channel *channel, struct slice bytes)
         tls_session_receive(channel->session, bytes, &channel->input, &channel->ciphertext);
     if (status == STATUS_INCOMPATIBLE && channel->allows_clear) { /* only on the first bytes */
         tls_session_destroy(channel->session);
-        channel->session = NULL;
+        channel->session = nullptr;
         return channel->callbacks.on_bytes(channel->ctx, bytes);
     }
     bool over = status == STATUS_NOT_CONNECTED;
@@ -301,7 +301,7 @@ static size_t decrypt(struct channel *channel, struct slice bytes)
 static void on_written(void *ctx, uint64_t position)
 {
     struct channel *channel = ctx;
-    if (channel->callbacks.on_written != NULL) {
+    if (channel->callbacks.on_written != nullptr) {
         channel->callbacks.on_written(channel->ctx, position);
     }
 }
@@ -313,7 +313,7 @@ static void on_end(void *ctx, enum status status)
 
 uint64_t channel_peer_id(const struct channel *channel)
 {
-    return channel->session != NULL ? tls_session_peer_id(channel->session) : 0;
+    return channel->session != nullptr ? tls_session_peer_id(channel->session) : 0;
 }
 
 bool channel_is_trusted(const struct channel *channel, const struct tls *tls)
@@ -323,14 +323,14 @@ bool channel_is_trusted(const struct channel *channel, const struct tls *tls)
 
 const char *channel_why(const struct channel *channel)
 {
-    return channel->session != NULL ? tls_session_why(channel->session) : "";
+    return channel->session != nullptr ? tls_session_why(channel->session) : "";
 }
 
 void channel_use_plaintext(struct channel *channel)
 {
     CHECK(channel->ended && channel->verdict == STATUS_INCOMPATIBLE && channel->input.len == 0);
     tls_session_destroy(channel->session);
-    channel->session = NULL;
+    channel->session = nullptr;
     channel->ended = false;
     channel->verdict = STATUS_OK;
     buf_deinit(&channel->output);

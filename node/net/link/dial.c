@@ -63,7 +63,7 @@ enum status links_set_addresses(struct links *links, const struct link_config *c
         return STATUS_OK;
     }
     struct address advertised = *out_listen;
-    if (config->advertise != NULL && config->advertise[0] != '\0' &&
+    if (config->advertise != nullptr && config->advertise[0] != '\0' &&
         !links_address_fine(links, slice_text(config->advertise), &advertised)) {
         return refuse_open(out_why, STATUS_INVALID, config->advertise,
                            "is not an address that other nodes can connect to");
@@ -128,8 +128,8 @@ void links_step_targets(struct links *links, uint64_t now_ns)
         struct link_target *target =
             i < targets->peer_count ? targets->peers[i] : targets->seeds[i - targets->peer_count];
         bool known = target->id == 0 || links->self.node_id != 0 || links_joining(links);
-        bool done = target->need == LINK_NEED_NONE || (target->up != NULL && target->reached);
-        if (!known || mute(links, links->tls) || done || target->dial != NULL) {
+        bool done = target->need == LINK_NEED_NONE || (target->up != nullptr && target->reached);
+        if (!known || mute(links, links->tls) || done || target->dial != nullptr) {
             continue;
         }
         if (target->dial_at_ns <= now_ns && is_gone(links, target)) {
@@ -137,7 +137,7 @@ void links_step_targets(struct links *links, uint64_t now_ns)
         } else if (target->dial_at_ns <= now_ns) {
             links_dial(links, target, now_ns);
         }
-        if (target->dial != NULL) {
+        if (target->dial != nullptr) {
             links_wake(links, target->dial->deadline_ns);
         } else {
             links_wake(links, target->dial_at_ns);
@@ -148,7 +148,7 @@ void links_step_targets(struct links *links, uint64_t now_ns)
 void links_step_twin_probe(struct links *links, uint64_t now_ns)
 {
     struct link_target *probe = &links->twin_probe;
-    if (!probe->wanted || probe->dial != NULL) {
+    if (!probe->wanted || probe->dial != nullptr) {
         return;
     }
     if (links->twin_probe_at_ns <= now_ns) {
@@ -156,7 +156,7 @@ void links_step_twin_probe(struct links *links, uint64_t now_ns)
         links->twin_probe_at_ns = now_ns + min_u64(pause_ns, PROBE_NS_MAX);
         links_dial(links, probe, now_ns);
     }
-    links_wake(links, probe->dial != NULL ? probe->dial->deadline_ns : links->twin_probe_at_ns);
+    links_wake(links, probe->dial != nullptr ? probe->dial->deadline_ns : links->twin_probe_at_ns);
 }
 
 static enum status refuse_open(char *out_why, enum status status, const char *what, const char *why)
@@ -180,8 +180,8 @@ static void accept_link(struct links *links)
         drop_oldest_unauthenticated(links);
     }
     bool room = find_descriptor(links, "", false);
-    bool anonymous = links->uses_tls && links->tls == NULL;
-    if (anonymous && links->anonymous_tls == NULL) {
+    bool anonymous = links->uses_tls && links->tls == nullptr;
+    if (anonymous && links->anonymous_tls == nullptr) {
         links->anonymous_tls = tls_create_anonymous();
     }
     struct tls *tls = anonymous ? links->anonymous_tls : links->tls;
@@ -284,14 +284,14 @@ void links_dial(struct links *links, struct link_target *target, uint64_t now_ns
     }
     /* A probe uses TLS if the link does: a plaintext node may be linked with a TLS node. */
     bool uses_tls =
-        links->uses_tls || (target->up != NULL && channel_uses_tls(target->up->channel));
-    struct link *link = create_link(links, LINK_STATE_DIALLING, uses_tls ? links->tls : NULL);
+        links->uses_tls || (target->up != nullptr && channel_uses_tls(target->up->channel));
+    struct link *link = create_link(links, LINK_STATE_DIALLING, uses_tls ? links->tls : nullptr);
     struct sockaddr_storage name;
     link->target = target;
-    link->probes = target->up != NULL;
+    link->probes = target->up != nullptr;
     link->asks = link->probes || link_is_twin_probe(link) || (target->once && !target->wanted);
     link->claims = !link->probes && !link_is_twin_probe(link) &&
-                   links->callbacks.claims_peer != NULL &&
+                   links->callbacks.claims_peer != nullptr &&
                    links->callbacks.claims_peer(links->callbacks.ctx, target->id);
     if (link->claims) {
         channel_claim(link->channel, links->self.identity.id);
@@ -317,7 +317,7 @@ static void on_connect(uv_connect_t *connect, int st)
     if (link->state == LINK_STATE_CLOSED) {
         return;
     }
-    bool needless = link->target == NULL || (link->target->up != NULL) != link->probes;
+    bool needless = link->target == nullptr || (link->target->up != nullptr) != link->probes;
     if (st == UV_ECONNREFUSED && !needless) {
         link->target->port_closed_ns = loop_now_ns(links->loop);
     }
@@ -341,7 +341,7 @@ static void on_connect(uv_connect_t *connect, int st)
  * is really there. */
 static bool is_gone(const struct links *links, const struct link_target *target)
 {
-    return (target->up == NULL && link_targets_taken(&links->targets, target)) ||
+    return (target->up == nullptr && link_targets_taken(&links->targets, target)) ||
            (target->id != 0 && strcmp(target->text, links_address(links)) == 0);
 }
 
@@ -349,7 +349,7 @@ static bool is_gone(const struct links *links, const struct link_target *target)
  * TLS is required but `tls` is NULL, or the node does not know its advertised address. */
 static bool mute(const struct links *links, const struct tls *tls)
 {
-    return links->held || (links->uses_tls && tls == NULL) || links->address[0] == '\0';
+    return links->held || (links->uses_tls && tls == nullptr) || links->address[0] == '\0';
 }
 
 void link_socket_address(const struct address *address, struct sockaddr_storage *out_name)

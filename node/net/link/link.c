@@ -59,20 +59,20 @@ void link_detach(struct link *link, bool refused)
 {
     struct links *links = link->links;
     struct link_target *target = link->target;
-    link->target = NULL;
-    if (target == NULL) {
+    link->target = nullptr;
+    if (target == nullptr) {
         return;
     }
     uint64_t now_ns = loop_now_ns(links->loop);
     if (target->dial == link) {
-        target->dial = NULL;
+        target->dial = nullptr;
         if (address_equal(&link->address, &target->address)) { /* else the peer has moved */
             link_target_failed(target, refused, &links->rng, now_ns);
             bool timed_out = link->state == LINK_STATE_DIALLING && now_ns >= link->deadline_ns;
             target->dial_at_ns -= timed_out ? link->overtime_ns : 0;
         }
     } else if (target->up == link) {
-        target->up = NULL;
+        target->up = nullptr;
         target->reached = false;
         target->fell_silent = link->silence_reported;
         target->port_closed_ns = 0;
@@ -111,7 +111,7 @@ void link_send_rest(struct link *link)
 
 bool link_has_sidecar(const struct link *link)
 {
-    return link->state == LINK_STATE_UP && link->target != NULL &&
+    return link->state == LINK_STATE_UP && link->target != nullptr &&
            link->target->need != LINK_NEED_FULL;
 }
 
@@ -144,7 +144,7 @@ void links_finish_close(struct links *links)
     links_wipe_join_request(links);
     buf_deinit(&links->join);
     free(links);
-    if (cb != NULL) {
+    if (cb != nullptr) {
         cb(ctx);
     }
 }
@@ -157,7 +157,7 @@ const char *links_address(const struct links *links)
 bool links_peer_up(const struct links *links, uint64_t peer_id)
 {
     const struct link_target *target = link_targets_find(&links->targets, peer_id);
-    return target != NULL && target->up != NULL;
+    return target != nullptr && target->up != nullptr;
 }
 
 bool links_joining(const struct links *links)
@@ -167,7 +167,7 @@ bool links_joining(const struct links *links)
 
 void links_wipe_join_request(struct links *links)
 {
-    if (links->join.base != NULL) {
+    if (links->join.base != nullptr) {
         explicit_bzero(links->join.base, links->join.cap);
     }
     buf_clear(&links->join);
@@ -249,7 +249,7 @@ void link_mark_dirty(struct link *link)
 void link_drop_bulk(struct link *link)
 {
     struct list *first;
-    while ((first = list_pop(&link->bulk)) != NULL) {
+    while ((first = list_pop(&link->bulk)) != nullptr) {
         link_free_bulk(link, CONTAINER_OF(first, struct bulk_frame, link));
     }
 }

@@ -60,9 +60,9 @@ bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk, st
     struct links *links = ctx;
     CHECK(link_frame_for_owner(type));
     struct link_target *target = link_targets_find(&links->targets, peer_id);
-    struct link *link = target != NULL && !links->closing ? target->up : NULL;
+    struct link *link = target != nullptr && !links->closing ? target->up : nullptr;
     size_t len = LINK_FRAME_HEADER_LEN + payload.len;
-    if (link == NULL || payload.len > link_frame_len_max(type) ||
+    if (link == nullptr || payload.len > link_frame_len_max(type) ||
         channel_output_len(link->channel) + link->bulk_len + len > LINK_QUEUE_LEN_MAX) {
         links->stats.dropped++;
         return false;
@@ -95,7 +95,7 @@ bool links_wait(void *ctx, uint64_t peer_id)
 {
     struct links *links = ctx;
     struct link_target *target = link_targets_find(&links->targets, peer_id);
-    return target != NULL && target->up != NULL && channel_writing(target->up->channel);
+    return target != nullptr && target->up != nullptr && channel_writing(target->up->channel);
 }
 
 void link_write(struct link *link)

@@ -32,7 +32,7 @@ struct link_target *link_targets_find(const struct link_targets *targets, uint64
 {
     unsigned idx = place_of(targets, id);
     bool found = idx < targets->peer_count && targets->peers[idx]->id == id;
-    return found ? targets->peers[idx] : NULL;
+    return found ? targets->peers[idx] : nullptr;
 }
 
 struct link_target *link_targets_put(struct link_targets *targets, uint64_t id,
@@ -50,7 +50,7 @@ struct link_target *link_targets_put(struct link_targets *targets, uint64_t id,
         return known;
     }
     if (targets->peer_count == LINK_TARGETS_MAX) {
-        return NULL;
+        return nullptr;
     }
     memmove(&targets->peers[idx + 1], &targets->peers[idx],
             (targets->peer_count - idx) * sizeof targets->peers[0]);
@@ -70,7 +70,7 @@ void link_targets_put_seed(struct link_targets *targets, const struct address *a
     }
     for (unsigned i = 0; i < targets->peer_count; i++) {
         const struct link_target *peer = targets->peers[i];
-        bool dialled = peer->need != LINK_NEED_NONE || peer->up != NULL;
+        bool dialled = peer->need != LINK_NEED_NONE || peer->up != nullptr;
         if (address_equal(&peer->address, address) && (dialled || once)) {
             return;
         }
@@ -86,7 +86,8 @@ void link_targets_forget_tried(struct link_targets *targets, uint64_t now_ns)
 {
     for (unsigned i = targets->seed_count; i > 0; i--) {
         struct link_target *seed = targets->seeds[i - 1];
-        if (seed->once && seed->failures > 0 && seed->dial == NULL && seed->dial_at_ns <= now_ns) {
+        if (seed->once && seed->failures > 0 && seed->dial == nullptr &&
+            seed->dial_at_ns <= now_ns) {
             link_targets_drop(targets, seed);
         }
     }
@@ -110,7 +111,7 @@ bool link_targets_taken(const struct link_targets *targets, const struct link_ta
 {
     for (unsigned i = 0; i < targets->peer_count; i++) {
         const struct link_target *other = targets->peers[i];
-        if (other != target && other->up != NULL &&
+        if (other != target && other->up != nullptr &&
             address_equal(&other->address, &target->address)) {
             return true;
         }
@@ -128,7 +129,7 @@ void link_target_found(struct link_target *target, const struct address *at)
 
 void link_target_failed(struct link_target *target, bool refused, struct rng *rng, uint64_t now_ns)
 {
-    uint64_t most_ms = target->up != NULL ? LINK_RETRY_MS_LINKED : LINK_RETRY_MS_MAX;
+    uint64_t most_ms = target->up != nullptr ? LINK_RETRY_MS_LINKED : LINK_RETRY_MS_MAX;
     uint64_t wait_ms = LINK_RETRY_MS_FIRST;
     for (unsigned i = 0; i < target->failures && wait_ms < most_ms; i++) {
         wait_ms *= 2;

@@ -57,10 +57,10 @@ static bool read_addresses(struct slice text, struct join_token *out_token)
 
 static struct slice without_blanks(struct slice text)
 {
-    while (text.len > 0 && strchr(" \t\r\n", text.base[0]) != NULL && text.base[0] != '\0') {
+    while (text.len > 0 && strchr(" \t\r\n", text.base[0]) != nullptr && text.base[0] != '\0') {
         text = slice_from(text.base + 1, text.len - 1);
     }
-    while (text.len > 0 && strchr(" \t\r\n", text.base[text.len - 1]) != NULL &&
+    while (text.len > 0 && strchr(" \t\r\n", text.base[text.len - 1]) != nullptr &&
            text.base[text.len - 1] != '\0') {
         text.len--;
     }
@@ -91,8 +91,8 @@ enum status join_token_read(struct slice text, struct join_token *out_token,
     text = slice_from(text.base + strlen(version), text.len - strlen(version));
     uint8_t bytes[BYTES_MAX];
     size_t len = 0;
-    bool whole = sodium_base642bin(bytes, sizeof bytes, (const char *)text.base, text.len, NULL,
-                                   &len, NULL, BASE64) == 0 &&
+    bool whole = sodium_base642bin(bytes, sizeof bytes, (const char *)text.base, text.len, nullptr,
+                                   &len, nullptr, BASE64) == 0 &&
                  len > FIXED_LEN + CRC_LEN &&
                  bytes_load_u32(bytes + len - CRC_LEN) == crc32c(0, bytes, len - CRC_LEN);
     if (!whole) {
@@ -117,6 +117,6 @@ void join_token_hash(const uint8_t secret[JOIN_TOKEN_SECRET_LEN],
                      uint8_t out_hash[JOIN_TOKEN_HASH_LEN])
 {
     unsigned len = 0;
-    CHECK(EVP_Digest(secret, JOIN_TOKEN_SECRET_LEN, out_hash, &len, EVP_sha256(), NULL) == 1 &&
+    CHECK(EVP_Digest(secret, JOIN_TOKEN_SECRET_LEN, out_hash, &len, EVP_sha256(), nullptr) == 1 &&
           len == JOIN_TOKEN_HASH_LEN);
 }

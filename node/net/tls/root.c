@@ -29,12 +29,13 @@ static BIGNUM *derive_scalar(const struct root_seed *seed, const EC_GROUP *group
     memcpy(message + sizeof label, seed->cluster_id, CLUSTER_ID_LEN);
     uint8_t hash[64];
     CHECK(HMAC(EVP_sha512(), seed->anchor_secret, ANCHOR_LEN, message, sizeof message, hash,
-               NULL) != NULL);
+               nullptr) != nullptr);
     BIGNUM *scalar = BN_bin2bn(hash, sizeof hash, BN_secure_new());
     BIGNUM *limit = BN_dup(EC_GROUP_get0_order(group));
     BN_CTX *scratch = BN_CTX_secure_new();
-    CHECK(scalar != NULL && limit != NULL && scratch != NULL && BN_sub_word(limit, 1) == 1 &&
-          BN_nnmod(scalar, scalar, limit, scratch) == 1 && BN_add_word(scalar, 1) == 1);
+    CHECK(scalar != nullptr && limit != nullptr && scratch != nullptr &&
+          BN_sub_word(limit, 1) == 1 && BN_nnmod(scalar, scalar, limit, scratch) == 1 &&
+          BN_add_word(scalar, 1) == 1);
     BN_CTX_free(scratch);
     BN_free(limit);
     explicit_bzero(hash, sizeof hash);
@@ -44,23 +45,23 @@ static BIGNUM *derive_scalar(const struct root_seed *seed, const EC_GROUP *group
 static EVP_PKEY *derive_key(const struct root_seed *seed)
 {
     EC_GROUP *group = EC_GROUP_new_by_curve_name(NID_X9_62_prime256v1);
-    CHECK(group != NULL);
+    CHECK(group != nullptr);
     BIGNUM *scalar = derive_scalar(seed, group);
     EC_POINT *point = EC_POINT_new(group);
     uint8_t public_key[POINT_LEN];
-    CHECK(point != NULL && EC_POINT_mul(group, point, scalar, NULL, NULL, NULL) == 1 &&
+    CHECK(point != nullptr && EC_POINT_mul(group, point, scalar, nullptr, nullptr, nullptr) == 1 &&
           EC_POINT_point2oct(group, point, POINT_CONVERSION_UNCOMPRESSED, public_key, POINT_LEN,
-                             NULL) == POINT_LEN);
+                             nullptr) == POINT_LEN);
     OSSL_PARAM_BLD *build = OSSL_PARAM_BLD_new();
-    CHECK(build != NULL &&
+    CHECK(build != nullptr &&
           OSSL_PARAM_BLD_push_utf8_string(build, OSSL_PKEY_PARAM_GROUP_NAME, "P-256", 0) == 1 &&
           OSSL_PARAM_BLD_push_BN(build, OSSL_PKEY_PARAM_PRIV_KEY, scalar) == 1 &&
           OSSL_PARAM_BLD_push_octet_string(build, OSSL_PKEY_PARAM_PUB_KEY, public_key, POINT_LEN) ==
               1);
     OSSL_PARAM *params = OSSL_PARAM_BLD_to_param(build);
-    EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(NULL, "EC", NULL);
-    EVP_PKEY *key = NULL;
-    CHECK(params != NULL && context != NULL && EVP_PKEY_fromdata_init(context) == 1 &&
+    EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(nullptr, "EC", nullptr);
+    EVP_PKEY *key = nullptr;
+    CHECK(params != nullptr && context != nullptr && EVP_PKEY_fromdata_init(context) == 1 &&
           EVP_PKEY_fromdata(context, &key, EVP_PKEY_KEYPAIR, params) == 1);
     EVP_PKEY_CTX_free(context);
     OSSL_PARAM_free(params);
@@ -78,7 +79,7 @@ static X509 *draft_root(const struct root_seed *seed, EVP_PKEY *key)
     char title[64];
     hex_encode(seed->cluster_id, CLUSTER_ID_LEN, id);
     (void)snprintf(title, sizeof title, "Tenure root %s", id);
-    X509 *root = certificate_draft(key, title, NULL, 0, UNTIL_S);
+    X509 *root = certificate_draft(key, title, nullptr, 0, UNTIL_S);
     certificate_extend(root, root, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
     certificate_extend(root, root, NID_key_usage, "critical,keyCertSign");
     certificate_extend(root, root, NID_subject_key_identifier, "hash");
@@ -89,26 +90,26 @@ static X509 *draft_root(const struct root_seed *seed, EVP_PKEY *key)
  * reject a whole certificate for one malformed name. */
 static void add_name(GENERAL_NAMES *names, const char *text)
 {
-    GENERAL_NAME *name = a2i_GENERAL_NAME(NULL, NULL, NULL, GEN_IPADD, text, 0);
+    GENERAL_NAME *name = a2i_GENERAL_NAME(nullptr, nullptr, nullptr, GEN_IPADD, text, 0);
     size_t len = strlen(text);
-    if (name == NULL && len > 0 && strspn(text, NAME_BYTES) == len && text[0] != '.' &&
-        text[len - 1] != '.' && strstr(text, "..") == NULL) {
-        name = a2i_GENERAL_NAME(NULL, NULL, NULL, GEN_DNS, text, 0);
+    if (name == nullptr && len > 0 && strspn(text, NAME_BYTES) == len && text[0] != '.' &&
+        text[len - 1] != '.' && strstr(text, "..") == nullptr) {
+        name = a2i_GENERAL_NAME(nullptr, nullptr, nullptr, GEN_DNS, text, 0);
     }
-    for (int idx = 0; name != NULL && idx < sk_GENERAL_NAME_num(names); idx++) {
+    for (int idx = 0; name != nullptr && idx < sk_GENERAL_NAME_num(names); idx++) {
         if (GENERAL_NAME_cmp(name, sk_GENERAL_NAME_value(names, idx)) == 0) {
             GENERAL_NAME_free(name);
-            name = NULL;
+            name = nullptr;
         }
     }
-    CHECK(name == NULL || sk_GENERAL_NAME_push(names, name) > 0);
+    CHECK(name == nullptr || sk_GENERAL_NAME_push(names, name) > 0);
     ERR_clear_error();
 }
 
 static void add_names(X509 *certificate, const char *list)
 {
     GENERAL_NAMES *names = GENERAL_NAMES_new();
-    CHECK(names != NULL);
+    CHECK(names != nullptr);
     for (const char *at = list; *at != '\0'; at += *at == ',' ? 1 : 0) {
         size_t len = strcspn(at, ",");
         if (len > 0 && len <= NAME_LEN_MAX) {
@@ -135,7 +136,7 @@ void root_issue(const struct root_seed *seed, const char *names, struct buf *out
     certificate_draw_key(out_key);
     struct slice key_text = buf_slice(out_key);
     EVP_PKEY *key = certificate_take_key(&key_text);
-    CHECK(key != NULL);
+    CHECK(key != nullptr);
     EVP_PKEY *root_key = derive_key(seed);
     X509 *root = draft_root(seed, root_key);
     X509 *leaf = certificate_draft(key, "Tenure node", X509_get_subject_name(root), 0, UNTIL_S);

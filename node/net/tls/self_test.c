@@ -26,13 +26,13 @@ bool self_test_openssl(bool sessions, char out_why[SELF_TEST_WHY_LEN])
     struct certificate_why why = {"it can't sign with a P-256 key"};
     ERR_clear_error();
     const char *missing = find_missing_algorithm();
-    if (missing != NULL) {
+    if (missing != nullptr) {
         const char *reason = ERR_reason_error_string(ERR_peek_error());
         (void)snprintf(why.text, sizeof why.text, "it %s (%s)", missing,
-                       reason != NULL ? reason : "no reason given");
+                       reason != nullptr ? reason : "no reason given");
     }
     ERR_clear_error();
-    if (missing == NULL && try_certificates(sessions, &why)) {
+    if (missing == nullptr && try_certificates(sessions, &why)) {
         return true;
     }
     char *path = CONF_get1_default_config_file();
@@ -41,7 +41,7 @@ bool self_test_openssl(bool sessions, char out_why[SELF_TEST_WHY_LEN])
         "OpenSSL can't be used as %.128s configures it: %s. Nodes need ECDSA on P-256, and "
         "for TLS version 1.3 and X25519: change that file, or name another one for this "
         "process in OPENSSL_CONF",
-        path != NULL ? path : "openssl.cnf", why.text);
+        path != nullptr ? path : "openssl.cnf", why.text);
     OPENSSL_free(path);
     return false;
 }
@@ -49,7 +49,7 @@ bool self_test_openssl(bool sessions, char out_why[SELF_TEST_WHY_LEN])
 static const char *find_missing_algorithm(void)
 {
     uint8_t byte = 0;
-    if (OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, NULL) != 1) {
+    if (OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, nullptr) != 1) {
         return "refuses the file";
     }
     if (!can_hash(EVP_sha256()) || !can_hash(EVP_sha1())) { /* the latter for key identifiers */
@@ -59,9 +59,9 @@ static const char *find_missing_algorithm(void)
         return "gives no random bytes";
     }
     EVP_PKEY *key = EVP_EC_gen("P-256");
-    const char *missing = key == NULL           ? "has no provider of P-256 keys"
+    const char *missing = key == nullptr        ? "has no provider of P-256 keys"
                           : !can_store_key(key) ? "has no provider that writes and reads keys"
-                                                : NULL;
+                                                : nullptr;
     EVP_PKEY_free(key);
     return missing;
 }
@@ -69,16 +69,16 @@ static const char *find_missing_algorithm(void)
 static bool can_hash(const EVP_MD *digest)
 {
     uint8_t hash[EVP_MAX_MD_SIZE];
-    return EVP_Digest("", 0, hash, NULL, digest, NULL) == 1;
+    return EVP_Digest("", 0, hash, nullptr, digest, nullptr) == 1;
 }
 
 static bool can_store_key(EVP_PKEY *key)
 {
     BIO *text = BIO_new(BIO_s_mem());
-    CHECK(text != NULL);
-    bool written = PEM_write_bio_PrivateKey(text, key, NULL, NULL, 0, NULL, NULL) == 1;
-    EVP_PKEY *again = written ? PEM_read_bio_PrivateKey(text, NULL, NULL, NULL) : NULL;
-    bool stored = again != NULL && i2d_PUBKEY(again, NULL) > 0;
+    CHECK(text != nullptr);
+    bool written = PEM_write_bio_PrivateKey(text, key, nullptr, nullptr, 0, nullptr, nullptr) == 1;
+    EVP_PKEY *again = written ? PEM_read_bio_PrivateKey(text, nullptr, nullptr, nullptr) : nullptr;
+    bool stored = again != nullptr && i2d_PUBKEY(again, nullptr) > 0;
     EVP_PKEY_free(again);
     BIO_free(text);
     return stored;

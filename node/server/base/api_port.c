@@ -71,7 +71,7 @@ enum status api_port_open(struct cluster *cluster, struct api *api, uint32_t des
 
 void api_port_destroy(struct api_port *port)
 {
-    if (port != NULL) {
+    if (port != nullptr) {
         server_tls_destroy(port->tls);
         free(port);
     }
@@ -79,18 +79,18 @@ void api_port_destroy(struct api_port *port)
 
 void api_port_add_status(const struct api_port *port, struct fields *out)
 {
-    if (port == NULL) {
+    if (port == nullptr) {
         return;
     }
     bool has_own = port->cluster->context->config.api_tls_cert[0] != '\0';
-    bool has_root = keyring_port_certificate(port->cluster->keyring) != NULL;
+    bool has_root = keyring_port_certificate(port->cluster->keyring) != nullptr;
     fields_add_text(out, "api_address", port->address);
     fields_add_text(out, "api_certificate", has_own ? "own" : has_root ? "cluster" : "none");
 }
 
 void api_port_add_metrics(const struct api_port *port, struct fields *out)
 {
-    if (port == NULL) {
+    if (port == nullptr) {
         return;
     }
     struct api_network_stats stats;
@@ -103,7 +103,7 @@ void api_port_add_metrics(const struct api_port *port, struct fields *out)
 
 struct server_tls *api_port_tls(const struct api_port *port)
 {
-    return port != NULL ? port->tls : NULL;
+    return port != nullptr ? port->tls : nullptr;
 }
 
 /* Loads the operator's certificate into port->tls, and binds the listening socket. */
@@ -115,12 +115,12 @@ static enum status prepare(const struct config *config, struct api_port *port, c
     const char *why = address_parse(slice_text(config->api), &address) == STATUS_OK
                           ? validate_options(config)
                           : ADDRESS_RULE;
-    if (why != NULL) {
+    if (why != nullptr) {
         (void)snprintf(out_why, API_PORT_WHY_LEN, "api: %s: %s", config->api, why);
         return STATUS_INVALID;
     }
     port->tls = server_tls_create(config->api_tls_cert, config->api_tls_key, tls_why);
-    if (port->tls == NULL) {
+    if (port->tls == nullptr) {
         (void)snprintf(out_why, API_PORT_WHY_LEN, "api: %s", tls_why);
         return STATUS_INVALID;
     }
@@ -144,7 +144,7 @@ static const char *validate_options(const struct config *config)
         return "an ephemeral node gets no certificate from the cluster: give it --api-tls-cert and "
                "--api-tls-key, or open the port on the voters";
     }
-    return NULL;
+    return nullptr;
 }
 
 static const struct root_leaf *on_leaf(void *ctx)
@@ -153,7 +153,7 @@ static const struct root_leaf *on_leaf(void *ctx)
     struct context *context = port->cluster->context;
     const struct root_leaf *leaf = keyring_present_port_certificate(port->cluster->keyring);
     uint64_t now_ns = loop_now_ns(context->loop);
-    if (leaf == NULL && now_ns >= port->warn_ns) {
+    if (leaf == nullptr && now_ns >= port->warn_ns) {
         port->warn_ns = now_ns + WARN_NS;
         LOG_EVENT(context->log, LOG_LEVEL_WARN, "api_certificate_missing",
                   log_text("why", "a client asked for the cluster's certificate, which only voters "

@@ -43,11 +43,11 @@ static void format_user(uid_t uid, char out_name[USER_LEN])
 {
     (void)snprintf(out_name, USER_LEN, "%u", (unsigned)uid);
     FILE *file = fopen("/etc/passwd", "re");
-    if (file == NULL) {
+    if (file == nullptr) {
         return;
     }
     struct passwd user;
-    struct passwd *found = NULL;
+    struct passwd *found = nullptr;
     char text[1024];
     while (fgetpwent_r(file, &user, text, sizeof text, &found) == 0) {
         if (user.pw_uid == uid && strlen(user.pw_name) < USER_LEN) {
@@ -66,12 +66,12 @@ static bool find_foreign_entry(const char *dir, const char *below,
     char path[PATH_LEN];
     (void)snprintf(path, sizeof path, "%s/%s", dir, below);
     DIR *entries = opendir(path);
-    if (entries == NULL) {
+    if (entries == nullptr) {
         return false;
     }
     bool is_found = false;
-    const struct dirent *entry = NULL;
-    while (!is_found && (entry = readdir(entries)) != NULL) {
+    const struct dirent *entry = nullptr;
+    while (!is_found && (entry = readdir(entries)) != nullptr) {
         const char *name = entry->d_name;
         struct stat about;
         is_found = name[0] != '.' && strcmp(name, "lost+found") != 0 &&
@@ -107,14 +107,14 @@ bool preflight_is_new(const char *dir)
     }
     (void)snprintf(path, sizeof path, "%s/raft", dir);
     DIR *log = opendir(path);
-    if (log == NULL) {
+    if (log == nullptr) {
         return errno == ENOENT;
     }
     const struct dirent *file = readdir(log);
-    while (file != NULL && file->d_name[0] == '.') {
+    while (file != nullptr && file->d_name[0] == '.') {
         file = readdir(log);
     }
-    bool empty = file == NULL;
+    bool empty = file == nullptr;
     (void)closedir(log);
     return empty;
 }
@@ -144,10 +144,10 @@ static void resolve_path(const char *path, char out_path[RESOLVED_LEN])
     (void)snprintf(existing, sizeof existing, "%s%s", path[0] == '/' ? "/" : "./", path);
     char names[PATH_LEN];
     memcpy(names, existing, sizeof names);
-    char *cut = NULL;
-    while (realpath(existing, out_path) == NULL) {
+    char *cut = nullptr;
+    while (realpath(existing, out_path) == nullptr) {
         cut = strrchr(existing, '/');
-        if (cut == NULL) {
+        if (cut == nullptr) {
             out_path[0] = '\0';
             break;
         }
@@ -156,7 +156,7 @@ static void resolve_path(const char *path, char out_path[RESOLVED_LEN])
     char *end = out_path + strlen(out_path);
     end -= end > out_path && end[-1] == '/' ? 1 : 0;
     char *rest = names + strlen(existing);
-    for (const char *name = strsep(&rest, "/"); name != NULL; name = strsep(&rest, "/")) {
+    for (const char *name = strsep(&rest, "/"); name != nullptr; name = strsep(&rest, "/")) {
         if (name[0] != '\0' && strcmp(name, ".") != 0) {
             end = stpcpy(stpcpy(end, "/"), name);
         }
@@ -193,13 +193,13 @@ static const char *path_error(const struct config *config)
         is_blocked_by_socket(redis, config->data)) {
         return "a socket cannot have the path of data";
     }
-    return NULL;
+    return nullptr;
 }
 
 bool preflight_check_config(const struct config *config, struct log *log)
 {
     const char *why = path_error(config);
-    if (why != NULL) {
+    if (why != nullptr) {
         LOG_EVENT(log, LOG_LEVEL_ERROR, "path_refused", log_text("why", why));
         return false;
     }

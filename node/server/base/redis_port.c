@@ -23,14 +23,14 @@ enum status redis_port_open(struct context *context, const struct service_node *
 
 void redis_port_add_status(const struct resp *resp, struct fields *out)
 {
-    if (resp != NULL) {
+    if (resp != nullptr) {
         fields_add_text(out, "redis_address", resp_address(resp));
     }
 }
 
 void redis_port_add_metrics(const struct resp *resp, struct fields *out)
 {
-    if (resp == NULL) {
+    if (resp == nullptr) {
         return;
     }
     const struct resp_stats *stats = resp_stats(resp);
@@ -52,5 +52,5 @@ static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_v
 {
     struct context *context = ctx;
     const struct fsm *fsm = replica_fsm(context->replica);
-    return fsm != NULL && fsm_query_owner(fsm, ns, key, fsm_clock_ms(fsm), out_lease);
+    return fsm != nullptr && fsm_query_owner(fsm, ns, key, fsm_clock_ms(fsm), out_lease);
 }

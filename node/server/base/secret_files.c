@@ -63,13 +63,13 @@ struct secret_files *secret_files_open(struct cluster *cluster, struct web *web,
     *files = (struct secret_files){.cluster = cluster, .web = web, .resp = resp};
     files->work.data = files;
     files->timer = loop_timer_create(context->loop, on_timer, files);
-    if (cluster->formation != NULL) {
+    if (cluster->formation != nullptr) {
         add_file(files, context->config.bootstrap_secret_file, apply_bootstrap_secret);
     }
-    if (web != NULL) {
+    if (web != nullptr) {
         add_file(files, context->config.http_password_file, apply_http_password);
     }
-    if (resp != NULL) {
+    if (resp != nullptr) {
         add_file(files, context->config.redis_password_file, apply_redis_password);
     }
     if (files->count > 0) {
@@ -90,12 +90,12 @@ void secret_files_close(struct secret_files *files, void (*cb)(void *ctx), void 
 
 const char *secret_files_why_retained(const struct secret_files *files)
 {
-    for (unsigned i = 0; files != NULL && i < files->count; i++) {
+    for (unsigned i = 0; files != nullptr && i < files->count; i++) {
         if (files->why_retained[i][0] != '\0') {
             return files->why_retained[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Leaves out an option that is not set, and a pipe, which gives its secret only once. */
@@ -126,7 +126,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     for (unsigned i = 0; i < files->count; i++) {
         struct buf *contents = &files->each[i].contents;
         buf_init(contents, PASSWORD_FILE_LEN_MAX);
-        CHECK(buf_reserve(contents, PASSWORD_FILE_LEN_MAX) != NULL); /* one copy, to be wiped */
+        CHECK(buf_reserve(contents, PASSWORD_FILE_LEN_MAX) != nullptr); /* one copy, to be wiped */
     }
     files->is_reading = true;
     uv_loop_t *loop = loop_uv(files->cluster->context->loop);
@@ -153,12 +153,12 @@ static void on_read(uv_work_t *work, int status)
     struct secret_files *files = work->data;
     files->is_reading = false;
     for (unsigned i = 0; i < files->count; i++) {
-        if (files->on_closed == NULL) {
+        if (files->on_closed == nullptr) {
             apply_if_changed(files, &files->each[i]);
         }
         credentials_wipe(&files->each[i].contents);
     }
-    if (files->on_closed != NULL) {
+    if (files->on_closed != nullptr) {
         finish_close(files);
     } else {
         loop_timer_set(files->timer, loop_now_ns(files->cluster->context->loop) + INTERVAL_NS);
@@ -178,10 +178,10 @@ static void apply_if_changed(struct secret_files *files, struct secret_file *fil
     char *why_retained = files->why_retained[file - files->each];
     why_retained[0] = '\0';
     file->was_regular = file->was_regular || file->error == 0;
-    if (why != NULL && file->was_regular) {
+    if (why != nullptr && file->was_regular) {
         (void)snprintf(why_retained, WHY_LEN, "%.200s: %s", file->path, why);
     }
-    if (why != NULL) {
+    if (why != nullptr) {
         LOG_EVENT(log, LOG_LEVEL_WARN, "secret_retained", log_text("file", file->path),
                   log_text("why", why));
     } else if (file->version != 0) {

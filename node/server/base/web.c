@@ -41,7 +41,7 @@ enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN])
     }
     struct server_tls *tls = load_tls(config, out_why);
     struct http_config http = http_config_of(config, 0);
-    enum status st = tls != NULL ? http_check(&http, out_why) : STATUS_INVALID;
+    enum status st = tls != nullptr ? http_check(&http, out_why) : STATUS_INVALID;
     server_tls_destroy(tls);
     return st;
 }
@@ -53,10 +53,10 @@ enum status web_open(struct cluster *cluster, const struct web_sources *sources,
     const struct service_node *node = &sources->node;
     struct http_config config = http_config_of(&context->config, descriptors_max);
     config.access = node->access;
-    struct http *http = NULL;
+    struct http *http = nullptr;
     struct server_tls *tls = load_tls(&context->config, out_why);
     enum status st =
-        tls != NULL ? http_open(context->loop, &config, out_why, &http) : STATUS_INVALID;
+        tls != nullptr ? http_open(context->loop, &config, out_why, &http) : STATUS_INVALID;
     if (st != STATUS_OK) {
         server_tls_destroy(tls);
         return st;
@@ -98,7 +98,7 @@ void web_close(struct web *web, void (*cb)(void *ctx), void *ctx)
 
 void web_turn(struct web *web, uint64_t now_ns)
 {
-    if (web == NULL) {
+    if (web == nullptr) {
         return;
     }
     json_api_turn(web->json_api);
@@ -115,21 +115,21 @@ void web_turn(struct web *web, uint64_t now_ns)
 
 void web_on_applied(struct web *web, const struct changes *changes)
 {
-    if (web != NULL && web->was_ready && changes != NULL) {
+    if (web != nullptr && web->was_ready && changes != nullptr) {
         history_add_changes(web->history, changes, loop_now_ns(web->cluster->context->loop));
     }
 }
 
 void web_add_status(const struct web *web, struct fields *out)
 {
-    if (web != NULL) {
+    if (web != nullptr) {
         fields_add_text(out, "http_address", http_address(web->http));
     }
 }
 
 void web_add_metrics(const struct web *web, struct fields *out)
 {
-    if (web == NULL) {
+    if (web == nullptr) {
         return;
     }
     struct http_stats stats;
@@ -143,7 +143,7 @@ void web_add_metrics(const struct web *web, struct fields *out)
 
 struct server_tls *web_tls(const struct web *web)
 {
-    return web != NULL ? web->tls : NULL;
+    return web != nullptr ? web->tls : nullptr;
 }
 
 static struct http_config http_config_of(const struct config *config, uint32_t descriptors_max)
@@ -165,8 +165,8 @@ static struct server_tls *load_tls(const struct config *config, char out_why[HTT
         "your own certificate needs both --http-tls-cert and --http-tls-key";
     bool is_pair = (config->http_tls_cert[0] == '\0') == (config->http_tls_key[0] == '\0');
     struct server_tls *tls =
-        is_pair ? server_tls_create(config->http_tls_cert, config->http_tls_key, why) : NULL;
-    if (tls == NULL) {
+        is_pair ? server_tls_create(config->http_tls_cert, config->http_tls_key, why) : nullptr;
+    if (tls == nullptr) {
         (void)snprintf(out_why, HTTP_WHY_LEN, "http: %s", why);
     }
     return tls;

@@ -83,7 +83,7 @@ static const struct row {
     {NAMES("join_waits"), CULPRIT_JOIN, {"address", "why"},
      "A member has answered that it cannot admit this node yet; `why` has its words.",
      "Run `tenure doctor` on the host at that address; this node retries by itself."},
-    {NAMES("join_answer_unusable"), CULPRIT_JOIN, {NULL},
+    {NAMES("join_answer_unusable"), CULPRIT_JOIN, {nullptr},
      "The cluster's answer does not match this node's join token.",
      "Create a new join token with `tenure cluster invite`, and restart this node with it."},
     {NAMES("join_failed"), CULPRIT_JOIN, {"what"},
@@ -131,7 +131,7 @@ void event_notes_record(struct event_notes *notes, const struct log_line *line, 
     struct streak *streak = &notes->streaks[idx];
     uint64_t first_ns = is_going_on(streak, now_ns) ? streak->first_ns : now_ns;
     *streak = (struct streak){.has_begun = true, .first_ns = first_ns, .last_ns = now_ns};
-    for (unsigned i = 0; i < SHOWN_MAX && rows[idx].shown[i] != NULL; i++) {
+    for (unsigned i = 0; i < SHOWN_MAX && rows[idx].shown[i] != nullptr; i++) {
         for (unsigned j = 0; j < line->field_count; j++) {
             if (strcmp(line->fields[j].name, rows[idx].shown[i]) == 0) {
                 append_field(&line->fields[j], streak->detail);

@@ -171,7 +171,7 @@ void status_log_destroy(struct status_log *status_log)
 void status_log_view(struct status_log *status_log)
 {
     struct context *context = status_log->context;
-    CHECK(context->dispatch != NULL);
+    CHECK(context->dispatch != nullptr);
     struct replica_view view;
     replica_view(context->replica, &view);
     const struct replica_view *last = &context->view;
@@ -344,7 +344,7 @@ static void add_raft_metrics(const struct status_sources *sources, struct fields
 static void add_table_metrics(const struct status_sources *sources, struct fields *out)
 {
     const struct fsm *fsm = status_counted_table(sources);
-    if (fsm == NULL) {
+    if (fsm == nullptr) {
         return;
     }
     struct fsm_stats stats;
@@ -434,8 +434,8 @@ static void add_identity(const struct status_sources *sources, const struct repl
 static uint64_t voters_designed(const struct status_sources *sources)
 {
     const struct fsm *fsm = replica_fsm(sources->context->replica);
-    return fsm != NULL && fsm_bootstrapped(fsm) ? fsm_settings(fsm)->voters_wanted
-                                                : sources->context->config.voters;
+    return fsm != nullptr && fsm_bootstrapped(fsm) ? fsm_settings(fsm)->voters_wanted
+                                                   : sources->context->config.voters;
 }
 
 static void add_health(const struct status_sources *sources, const struct replica_view *view,
@@ -448,12 +448,13 @@ static void add_health(const struct status_sources *sources, const struct replic
     struct census census;
     take_census(sources, view, &census);
     const char *inconsistency = why_not_consistent(verdict_of(sources));
-    inconsistency = inconsistency != NULL ? inconsistency : cluster_why_fenced(sources->cluster);
+    inconsistency = inconsistency != nullptr ? inconsistency : cluster_why_fenced(sources->cluster);
     const char *outside = why_outside(sources);
-    bool waits = view->state == REPLICA_STATE_EMPTY && outside != NULL;
-    struct diagnosis diagnosis = inconsistency != NULL ? (struct diagnosis){"local", inconsistency}
-                                 : waits               ? (struct diagnosis){"local", outside}
-                                                       : diagnose(sources, view, &health, &census);
+    bool waits = view->state == REPLICA_STATE_EMPTY && outside != nullptr;
+    struct diagnosis diagnosis = inconsistency != nullptr
+                                     ? (struct diagnosis){"local", inconsistency}
+                                 : waits ? (struct diagnosis){"local", outside}
+                                         : diagnose(sources, view, &health, &census);
     const char *reason = diagnosis.reason;
     bool reads = view->disk_full || known.writes_stalled || (known.ready && health.commit_stalled);
     const char *role = role_name(view->role);
@@ -474,11 +475,11 @@ static void add_health(const struct status_sources *sources, const struct replic
     fields_add_bool(out, "ready_voter",
                     cluster_is_ready(sources->cluster) && is_current &&
                         succession_is_complete(sources->cluster->succession));
-    fields_add_bool(out, "read", reason == NULL || (reads && inconsistency == NULL));
-    fields_add_bool(out, "write", reason == NULL);
+    fields_add_bool(out, "read", reason == nullptr || (reads && inconsistency == nullptr));
+    fields_add_bool(out, "write", reason == nullptr);
     /* A node that was not admitted may still have its requests served by the leader. */
-    const char *reported = reason != NULL ? reason : outside;
-    fields_add_text(out, "reason", reported == NULL ? "" : reported);
+    const char *reported = reason != nullptr ? reason : outside;
+    fields_add_text(out, "reason", reported == nullptr ? "" : reported);
     fields_add_bool(out, "members_full", roster_is_full(sources->cluster->roster));
     fields_add_u64(out, "voters_designed", census.voters_wanted);
     fields_add_u64(out, "voters", census.voters);
@@ -541,7 +542,7 @@ static bool is_degraded(const struct census *census)
 static void add_table(const struct status_sources *sources, struct fields *out)
 {
     const struct fsm *fsm = replica_fsm(sources->context->replica);
-    if (fsm == NULL) {
+    if (fsm == nullptr) {
         return;
     }
     char digest[17];
@@ -552,7 +553,7 @@ static void add_table(const struct status_sources *sources, struct fields *out)
     fields_add_text(out, "digest", digest);
     fields_add_u64(out, "digest_index", fsm_index(fsm));
     add_digest_vote(sources, out);
-    if (status_counted_table(sources) != NULL) {
+    if (status_counted_table(sources) != nullptr) {
         add_table_counts(fsm, out);
         add_memory(memory_check_report(sources->memory_check), out);
     }
@@ -626,27 +627,27 @@ static const char *why_not_consistent(enum digest_vote_verdict verdict)
 {
     switch (verdict) {
     case DIGEST_VOTE_VERDICT_EQUAL:
-        return NULL;
+        return nullptr;
     case DIGEST_VOTE_VERDICT_DIFFERS:
         return "this node's state differs from the majority's";
     case DIGEST_VOTE_VERDICT_SPLIT:
         return "the voters' states differ and no majority agrees";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the reason why this node has not been admitted to a cluster yet, or NULL. */
 static const char *why_outside(const struct status_sources *sources)
 {
     const char *waiting = formation_why_waiting(sources->cluster->formation);
-    if (waiting != NULL) {
+    if (waiting != nullptr) {
         return waiting;
     }
     const char *refusal = join_why_refused(sources->cluster->join);
     return roster_is_excluded(sources->cluster->roster)  ? ROSTER_WHY_FULL
-           : !join_is_unanswered(sources->cluster->join) ? NULL
-           : refusal != NULL ? refusal
-                             : "no cluster member answers at the --join addresses";
+           : !join_is_unanswered(sources->cluster->join) ? nullptr
+           : refusal != nullptr ? refusal
+                                : "no cluster member answers at the --join addresses";
 }
 
 static struct diagnosis diagnose(const struct status_sources *sources,
@@ -693,7 +694,7 @@ static struct diagnosis diagnose(const struct status_sources *sources,
     if (known.ready && succession_is_pending(sources->cluster->succession)) {
         return (struct diagnosis){"behind", "this node is new, and waits for its role"};
     }
-    return known.ready ? (struct diagnosis){"ok", NULL}
+    return known.ready ? (struct diagnosis){"ok", nullptr}
                        : (struct diagnosis){"behind", "not caught up with the leader yet"};
 }
 
@@ -710,7 +711,7 @@ static struct diagnosis diagnose_no_leader(const struct status_sources *sources,
     }
     struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
     struct members_view view = {0};
-    if (discovery_gossip(sources->cluster->discovery) != NULL) {
+    if (discovery_gossip(sources->cluster->discovery) != nullptr) {
         discovery_members(sources->cluster->discovery, configuration, &view);
     }
     unsigned voters = 0;
@@ -722,7 +723,7 @@ static struct diagnosis diagnose_no_leader(const struct status_sources *sources,
             continue;
         }
         const struct swim_member *known = swim_find(view.swim, id);
-        bool gossips = known != NULL && known->contacted && known->answers;
+        bool gossips = known != nullptr && known->contacted && known->answers;
         voters++;
         if (id == view.self_id || dispatch_peer_is_leaderless(sources->context->dispatch, id)) {
             leaderless++;

@@ -138,7 +138,7 @@ void status_add_member_metrics(const struct status_sources *sources, struct fiel
     collect_members(sources, &list);
     struct gossip_stats gossip = {0};
     struct swim_stats swim = {0};
-    if (discovery_gossip(sources->cluster->discovery) != NULL) {
+    if (discovery_gossip(sources->cluster->discovery) != nullptr) {
         gossip_stats(discovery_gossip(sources->cluster->discovery), &gossip);
         swim_stats(gossip_swim(discovery_gossip(sources->cluster->discovery)), &swim);
     }
@@ -168,7 +168,7 @@ static void collect_members(const struct status_sources *sources, struct member_
 {
     *out_list = (struct member_list){.now_ns = loop_now_ns(sources->context->loop)};
     replica_view(sources->context->replica, &out_list->view);
-    if (discovery_gossip(sources->cluster->discovery) == NULL) {
+    if (discovery_gossip(sources->cluster->discovery) == nullptr) {
         return;
     }
     struct dispatch_health health;
@@ -200,7 +200,7 @@ static void collect_members(const struct status_sources *sources, struct member_
  * alive, so that the only evidence may be old packets or an old peers file. */
 static bool is_only_rumoured(const struct swim_member *known)
 {
-    return known != NULL && known->link != SWIM_LINK_UP && !known->confirmed;
+    return known != nullptr && known->link != SWIM_LINK_UP && !known->confirmed;
 }
 
 /* For each kind of problem (enum cause) that some member has, adds a status field with the names of
@@ -249,7 +249,7 @@ static void add_addresses_down(const struct member_list *list, const struct disp
     bool is_ambiguous = false;
     for (unsigned i = 0; i < list->count; i++) {
         const struct members_row *row = &list->rows[i];
-        if (row->configured && row->about != NULL &&
+        if (row->configured && row->about != nullptr &&
             cause_of(list, row, health) == CAUSE_VOTER_DOWN) {
             size_t len = strlen(addresses);
             (void)snprintf(addresses + len, sizeof addresses - len, "%s%s", len > 0 ? ", " : "",
@@ -266,7 +266,7 @@ static bool has_namesake(const struct member_list *list, const struct members_ro
 {
     for (unsigned i = 0; i < list->count; i++) {
         const struct members_row *other = &list->rows[i];
-        if (other->configured && other->about != NULL && other->about->name[0] != '\0' &&
+        if (other->configured && other->about != nullptr && other->about->name[0] != '\0' &&
             strcmp(other->about->name, row->about->name) == 0 &&
             strcmp(other->about->address, row->about->address) != 0) {
             return true;
@@ -288,15 +288,15 @@ static void add_refusal(const struct status_sources *sources, const struct membe
                         struct fields *out)
 {
     const struct links *links = sources->context->links;
-    const struct members_row *refused = NULL;
+    const struct members_row *refused = nullptr;
     for (unsigned i = 0; i < list->count; i++) {
         const struct members_row *row = &list->rows[i];
-        if (row->configured && links_peer_refusal(links, row->id) != NULL &&
-            (refused == NULL || row->reach == MEMBERS_REACH_UDP_ONLY)) {
+        if (row->configured && links_peer_refusal(links, row->id) != nullptr &&
+            (refused == nullptr || row->reach == MEMBERS_REACH_UDP_ONLY)) {
             refused = row;
         }
     }
-    if (refused != NULL) {
+    if (refused != nullptr) {
         char name[NAMES_LEN] = "";
         char text[NAMES_LEN];
         append_name(name, refused);
@@ -329,7 +329,7 @@ static enum cause cause_of(const struct member_list *list, const struct members_
     }
     const struct frame_health *report = health_report_of(health->peers, row->id);
     unsigned conditions = row->id == list->view.node_id ? health->conditions
-                          : report != NULL              ? report->conditions
+                          : report != nullptr           ? report->conditions
                                                         : 0;
     bool no_packets = row->reach == MEMBERS_REACH_TCP_ONLY && !is_self_one_way(row, health);
     /* In a dispute, a member that is unfit without a cause may well have the right table. */
@@ -362,7 +362,7 @@ static void append_name(char names[NAMES_LEN], const struct members_row *row)
     if (len + MEMBER_NAME_LEN_MAX + sizeof ", , ..." > NAMES_LEN) {
         bool ended = strcmp(names + len - strlen(", ..."), ", ...") == 0;
         (void)snprintf(names + len, NAMES_LEN - len, "%s", ended ? "" : ", ...");
-    } else if (row->about != NULL && row->about->name[0] != '\0') {
+    } else if (row->about != nullptr && row->about->name[0] != '\0') {
         (void)snprintf(names + len, NAMES_LEN - len, "%s%s", comma, row->about->name);
     } else {
         (void)snprintf(names + len, NAMES_LEN - len, "%s%016" PRIx64, comma, row->id);
@@ -375,11 +375,11 @@ static void add_member(const struct status_sources *sources, const struct member
     bool self = row->id == list->view.node_id;
     const char *address = self ? links_address(sources->context->links)
                                : links_peer_address(sources->context->links, row->id);
-    const char *reported = row->about == NULL ? "" : row->about->address;
+    const char *reported = row->about == nullptr ? "" : row->about->address;
     enum role role = row->configured ? row->role : ROLE_NONE;
     fields_add_id(out, "id", row->id);
-    fields_add_text(out, "name", row->about == NULL ? "" : row->about->name);
-    fields_add_text(out, "address", address == NULL ? reported : address);
+    fields_add_text(out, "name", row->about == nullptr ? "" : row->about->name);
+    fields_add_text(out, "address", address == nullptr ? reported : address);
     fields_add_text(out, "role", role_name(role));
     fields_add_text(out, "state", reach_name(row->reach));
     fields_add_u64(out, "since_s", row->known ? (list->now_ns - row->since_ns) / NS_PER_S : 0);
@@ -390,7 +390,7 @@ static void add_member(const struct status_sources *sources, const struct member
     } else {
         fields_add_text(out, "lag_entries", ""); /* empty means unknown, unlike 0 */
     }
-    fields_add_text(out, "version", row->about == NULL ? "" : row->about->version);
+    fields_add_text(out, "version", row->about == nullptr ? "" : row->about->version);
     fields_add_bool(out, "tls",
                     self || (row->reach == MEMBERS_REACH_UP && is_unlinked_sidecar(sources, row))
                         ? node_config_uses_tls(&sources->context->config)
@@ -457,7 +457,7 @@ static uint64_t wall_differs_ms(const struct status_sources *sources)
 static uint64_t wall_offset_ms(const struct status_sources *sources, uint64_t id)
 {
     const struct peer *peer = peer_table_find(address_book_peers(sources->cluster->book), id);
-    if (peer == NULL || !links_peer_up(sources->context->links, id)) {
+    if (peer == nullptr || !links_peer_up(sources->context->links, id)) {
         return 0;
     }
     return (uint64_t)(peer->wall_ahead_ms < 0 ? -peer->wall_ahead_ms : peer->wall_ahead_ms);
@@ -486,8 +486,8 @@ static bool has_old_keys(const struct status_sources *sources, const struct memb
     const struct peer *peer = peer_table_find(address_book_peers(sources->cluster->book), row->id);
     uint64_t version = row->id == list->view.node_id
                            ? discovery_trust_version(sources->cluster->discovery)
-                       : peer != NULL ? peer->trust_version
-                                      : 0;
+                       : peer != nullptr ? peer->trust_version
+                                         : 0;
     bool awaited =
         keyring_credentials(sources->cluster->keyring)->ca_rotation != CREDENTIALS_ROTATION_NONE;
     return row->configured && !node_id_is_ephemeral(row->id) && version < newest_trust(sources) &&

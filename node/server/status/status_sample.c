@@ -17,13 +17,13 @@ void status_report_sample(const struct status_sources *sources, struct history_s
     out_sample->commands = raft.commands_applied;
 
     const struct fsm *fsm = status_counted_table(sources);
-    out_sample->leases_unknown = fsm == NULL;
-    if (fsm != NULL) {
+    out_sample->leases_unknown = fsm == nullptr;
+    if (fsm != nullptr) {
         struct fsm_stats table;
         fsm_stats(fsm, &table);
         out_sample->leases = table.leases_own + table.leases_del;
     }
-    if (sources->resp != NULL) {
+    if (sources->resp != nullptr) {
         const struct resp_stats *redis = resp_stats(sources->resp);
         out_sample->redis_commands = redis->commands;
         out_sample->redis_durations = redis->durations;
@@ -36,6 +36,6 @@ const struct fsm *status_counted_table(const struct status_sources *sources)
     const struct fsm *fsm = replica_fsm(replica);
     struct dispatch_view known;
     dispatch_view(sources->context->dispatch, &known);
-    bool is_loaded = fsm != NULL && fsm_bootstrapped(fsm) && replica_has_replayed(replica);
-    return is_loaded && !known.spare ? fsm : NULL;
+    bool is_loaded = fsm != nullptr && fsm_bootstrapped(fsm) && replica_has_replayed(replica);
+    return is_loaded && !known.spare ? fsm : nullptr;
 }

@@ -58,8 +58,8 @@ struct warning {
 
 #define NAMES(name)                    name, "warning_" name, "advice_" name, "tenure_warning_" name
 #define WARNING(name, detect, advice)  {NAMES(name), detect, advice, 0}
-#define PROBLEM(name, problem, advice) {NAMES(name), NULL, advice, problem}
-#define NOTE(name, detect, advice)     {name, "note_" name, "advice_" name, NULL, detect, advice, 0}
+#define PROBLEM(name, problem, advice) {NAMES(name), nullptr, advice, problem}
+#define NOTE(name, detect, advice) {name, "note_" name, "advice_" name, nullptr, detect, advice, 0}
 
 static bool detect_bootstrap_waiting(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_certificate_refused(const struct status_sources *sources,
@@ -225,7 +225,7 @@ void status_add_warnings(const struct status_sources *sources, struct fields *ou
         }
         fields_add_text(out, warning->what_field, what);
         fields_add_text(out, warning->advice_field, warning->advice);
-        if (warning->metric != NULL) {
+        if (warning->metric != nullptr) {
             len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", len > 0 ? ", " : "",
                                     warning->name);
             CHECK(len < sizeof names);
@@ -241,7 +241,7 @@ void status_add_warning_metrics(const struct status_sources *sources, struct fie
 {
     for (size_t i = 0; i < WARNING_COUNT; i++) {
         char what[WHAT_LEN];
-        if (warnings[i].metric != NULL) {
+        if (warnings[i].metric != nullptr) {
             fields_add_u64(out, warnings[i].metric, stands(&warnings[i], sources, what) ? 1 : 0);
         }
     }
@@ -300,20 +300,20 @@ static bool detect_port_certificate(const struct status_sources *sources, char o
 static bool detect_bootstrap_waiting(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     const char *why = formation_why_waiting(sources->cluster->formation);
-    if (why != NULL) {
+    if (why != nullptr) {
         (void)snprintf(out_what, WHAT_LEN, "No cluster yet: %.480s.", why);
     }
-    return why != NULL;
+    return why != nullptr;
 }
 
 static bool detect_certificate_refused(const struct status_sources *sources,
                                        char out_what[WHAT_LEN])
 {
     const char *why = join_why_certificate_refused(sources->cluster->join);
-    if (why != NULL) {
+    if (why != nullptr) {
         (void)snprintf(out_what, WHAT_LEN, "The TLS handshake fails with %.460s.", why);
     }
-    return why != NULL;
+    return why != nullptr;
 }
 
 /* Detects that the cluster's setting `voters` is lower than --bootstrap-expect. A higher one is no
@@ -324,7 +324,7 @@ static bool detect_voters_fewer(const struct status_sources *sources, char out_w
     const struct fsm *fsm = replica_fsm(sources->context->replica);
     struct dispatch_view known;
     dispatch_view(sources->context->dispatch, &known);
-    if (fsm == NULL || !fsm_bootstrapped(fsm) || known.spare || !known.ready) {
+    if (fsm == nullptr || !fsm_bootstrapped(fsm) || known.spare || !known.ready) {
         return false;
     }
     unsigned listed = (unsigned)sources->context->config.bootstrap_expect;
@@ -369,12 +369,12 @@ static bool detect_disk_slow(const struct status_sources *sources, char out_what
 {
     const struct context *context = sources->context;
     const char *text = replica_problem(context->replica, REPLICA_PROBLEM_DISK_SLOW);
-    if (text != NULL) {
+    if (text != nullptr) {
         (void)snprintf(out_what, WHAT_LEN, "The disk of %.64s with %.300s is slow: %.100s.",
                        context->config.name[0] != '\0' ? context->config.name : "this node",
                        context->config.data, text);
     }
-    return text != NULL;
+    return text != nullptr;
 }
 
 /* Detects a log that may lack acknowledged entries. A spare is exempt: it is sent no entries, and
@@ -410,30 +410,30 @@ static bool detect_twin(const struct status_sources *sources, char out_what[WHAT
 static bool detect_two_clusters(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     const char *conflict = cluster_conflict(sources->cluster);
-    if (conflict != NULL) {
+    if (conflict != nullptr) {
         (void)snprintf(out_what, WHAT_LEN, "%.500s.", conflict);
     }
-    return conflict != NULL;
+    return conflict != nullptr;
 }
 
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    const char *why = sources->api != NULL ? api_why_unreachable(sources->api) : NULL;
-    if (why != NULL) {
+    const char *why = sources->api != nullptr ? api_why_unreachable(sources->api) : nullptr;
+    if (why != nullptr) {
         (void)snprintf(out_what, WHAT_LEN, "New clients cannot connect: %s.", why);
     }
-    return why != NULL;
+    return why != nullptr;
 }
 
 static bool detect_recovery_ignored(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     const char *address = generation_ignored_address(sources->cluster->generation);
-    if (address != NULL) {
+    if (address != nullptr) {
         (void)snprintf(out_what, WHAT_LEN,
                        "The node at %s has run a recovery that was made on a removed node.",
                        address);
     }
-    return address != NULL;
+    return address != nullptr;
 }
 
 static bool detect_port_closed(const struct status_sources *sources, char out_what[WHAT_LEN])
@@ -446,7 +446,7 @@ static bool detect_port_closed(const struct status_sources *sources, char out_wh
                    "This node has no certificate from the cluster's root, so its ports refuse the "
                    "clients that ask for one.");
     return needs_it && cluster_is_ready(sources->cluster) &&
-           keyring_port_certificate(keyring) == NULL;
+           keyring_port_certificate(keyring) == nullptr;
 }
 
 /* Appends a sentence to `what` if the port is full or nearly so. */
@@ -463,13 +463,13 @@ static void describe_port(const char *name, uint64_t count, uint64_t limit, char
 static bool detect_port_full(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     out_what[0] = '\0';
-    if (sources->api != NULL) {
+    if (sources->api != nullptr) {
         struct api_stats stats;
         api_stats(sources->api, &stats);
         describe_port("socket", stats.connections, stats.connections_max, out_what);
         describe_port("network port", stats.logins, stats.logins_max, out_what);
     }
-    if (sources->resp != NULL) {
+    if (sources->resp != nullptr) {
         describe_port("Redis port", resp_port_stats(sources->resp)->connections,
                       resp_connections_max(sources->resp), out_what);
     }
@@ -482,7 +482,7 @@ static bool detect_file_unwritten(const struct status_sources *sources, char out
         keyring_file(sources->cluster->keyring), roster_file(sources->cluster->roster),
         seniority_file(sources->cluster->seniority), address_book_file(sources->cluster->book)};
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
-        if (files[i] != NULL && atomic_file_error(files[i]) != 0) {
+        if (files[i] != nullptr && atomic_file_error(files[i]) != 0) {
             (void)snprintf(out_what, WHAT_LEN, "%.400s can't be written: %s.",
                            atomic_file_path(files[i]), strerror(atomic_file_error(files[i])));
             return true;
@@ -493,17 +493,17 @@ static bool detect_file_unwritten(const struct status_sources *sources, char out
 
 static bool detect_redis_no_lua(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    const char *why = sources->resp != NULL ? resp_why_no_lua(sources->resp) : NULL;
-    if (why != NULL) {
+    const char *why = sources->resp != nullptr ? resp_why_no_lua(sources->resp) : nullptr;
+    if (why != nullptr) {
         (void)snprintf(out_what, WHAT_LEN, "The Redis port runs no Lua scripts: %.400s.", why);
     }
-    return why != NULL;
+    return why != nullptr;
 }
 
 static bool detect_redis_refused(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    const struct resp_stats *stats = sources->resp != NULL ? resp_stats(sources->resp) : NULL;
-    if (stats == NULL || stats->refusals.count == 0) {
+    const struct resp_stats *stats = sources->resp != nullptr ? resp_stats(sources->resp) : nullptr;
+    if (stats == nullptr || stats->refusals.count == 0) {
         return false;
     }
     const struct resp_refusals *refusals = &stats->refusals;
@@ -532,23 +532,23 @@ static bool detect_certificate_retained(const struct status_sources *sources,
 static bool detect_secret_retained(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     const char *why = secret_files_why_retained(sources->secret_files);
-    if (why != NULL) {
+    if (why != nullptr) {
         (void)snprintf(out_what, WHAT_LEN,
                        "%.400s. This node keeps the last secret, and its next start would fail.",
                        why);
     }
-    return why != NULL;
+    return why != nullptr;
 }
 
 static bool detect_credentials_unusable(const struct status_sources *sources,
                                         char out_what[WHAT_LEN])
 {
     const char *why = keyring_why_unusable(sources->cluster->keyring);
-    if (why != NULL) {
+    if (why != nullptr) {
         (void)snprintf(out_what, WHAT_LEN,
                        "This node cannot use its newest credentials for TLS: %.400s.", why);
     }
-    return why != NULL;
+    return why != nullptr;
 }
 
 static bool detect_join_file_awaited(const struct status_sources *sources, char out_what[WHAT_LEN])
@@ -556,16 +556,16 @@ static bool detect_join_file_awaited(const struct status_sources *sources, char 
     const char *why = join_why_refused(sources->cluster->join);
     (void)snprintf(out_what, WHAT_LEN, "This node waits for a join token in %.160s. %.300s.",
                    sources->context->config.join_file,
-                   why != NULL ? why : "That file is missing or empty");
+                   why != nullptr ? why : "That file is missing or empty");
     return seeds_awaits_token(sources->cluster->seeds);
 }
 
 static bool detect_name_unresolved(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
-    const char *name = NULL;
+    const char *name = nullptr;
     bool is_own = false;
     const char *why = dns_why_unresolved(sources->cluster->dns, &name, &is_own);
-    if (why == NULL) {
+    if (why == nullptr) {
         return false;
     }
     bool has_address = links_address(sources->context->links)[0] != '\0';
@@ -607,12 +607,12 @@ static bool detect_listens_on_loopback(const struct status_sources *sources,
 static bool stands(const struct warning *warning, const struct status_sources *sources,
                    char out_what[WHAT_LEN])
 {
-    if (warning->detect != NULL) {
+    if (warning->detect != nullptr) {
         return warning->detect(sources, out_what);
     }
     const char *text = replica_problem(sources->context->replica, warning->problem);
-    if (text != NULL) {
+    if (text != nullptr) {
         (void)snprintf(out_what, WHAT_LEN, "%c%.500s.", toupper((unsigned char)text[0]), text + 1);
     }
-    return text != NULL;
+    return text != nullptr;
 }

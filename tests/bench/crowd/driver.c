@@ -45,8 +45,8 @@ static void keep(struct tenure_keeper *keeper, const char *key)
     const struct tenure_permit_call ask = {
         .call = {.ttl_ms = KEPT_TTL_MS, .wait_ms = KEPT_TTL_MS, .items = &item, .item_count = 1},
         .never_reestablish = true};
-    struct tenure_reply *reply = NULL;
-    require(tenure_keeper_acquire(keeper, &ask, &reply, NULL) == TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    require(tenure_keeper_acquire(keeper, &ask, &reply, nullptr) == TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     (void)printf("kept %s\n", key);
 }
@@ -59,12 +59,12 @@ static void *call(void *ctx)
     struct tenure_permit_call ask = {.call = release};
     ask.call.ttl_ms = CALLER_TTL_MS;
     ask.call.wait_ms = TENURE_WAIT_FOREVER;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     (void)printf("asks %s\n", caller->id);
     while (tenure_acquire(caller->client, &ask, &reply, &failure) != TENURE_ERROR_NONE) {
         (void)printf("error %s %s\n", caller->id, failure.message);
-        (void)poll(NULL, 0, PAUSE_MS);
+        (void)poll(nullptr, 0, PAUSE_MS);
     }
     require(reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED);
     tenure_reply_free(reply);
@@ -76,31 +76,31 @@ static void *call(void *ctx)
     }
     (void)printf("out %s\n", caller->id);
     free(caller);
-    return NULL;
+    return nullptr;
 }
 
 static void start_caller(struct tenure_client *client, const char *order)
 {
     struct caller *caller = calloc(1, sizeof *caller);
-    require(caller != NULL && sscanf(order, "call %63s %63s", caller->id, caller->key) == 2);
+    require(caller != nullptr && sscanf(order, "call %63s %63s", caller->id, caller->key) == 2);
     caller->client = client;
     pthread_t thread;
-    require(pthread_create(&thread, NULL, call, caller) == 0 && pthread_detach(thread) == 0);
+    require(pthread_create(&thread, nullptr, call, caller) == 0 && pthread_detach(thread) == 0);
 }
 
 int main(int argc, char **argv)
 {
     require(argc == 2);
     (void)prctl(FUTEX_HASH, FUTEX_SET_SLOTS, FUTEX_SLOTS, 0ul, 0ul);
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
     const struct tenure_options options = {.socket = argv[1]};
     const struct tenure_keeper_options listener = {.on_event = on_event};
-    require(tenure_client_create(&options, &client, NULL) == TENURE_ERROR_NONE);
-    require(tenure_keeper_create(client, &listener, &keeper, NULL) == TENURE_ERROR_NONE);
+    require(tenure_client_create(&options, &client, nullptr) == TENURE_ERROR_NONE);
+    require(tenure_keeper_create(client, &listener, &keeper, nullptr) == TENURE_ERROR_NONE);
     char order[256];
-    while (fgets(order, sizeof order, stdin) != NULL) {
+    while (fgets(order, sizeof order, stdin) != nullptr) {
         order[strcspn(order, "\n")] = '\0';
         if (strncmp(order, "keep ", strlen("keep ")) == 0) {
             keep(keeper, order + strlen("keep "));

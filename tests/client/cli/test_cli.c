@@ -61,7 +61,7 @@ static int set_up(void **state)
          .clock_ms = 1000}};
     const struct fake_step step = ANSWER(granted);
     struct fixture *fixture = calloc(1, sizeof *fixture);
-    CHECK(fixture != NULL);
+    CHECK(fixture != nullptr);
     fixture->node = fake_node_start(&step, 1);
     CHECK(setenv("TENURE_SOCKET", fake_node_path(fixture->node), 1) == 0);
     *state = fixture;
@@ -83,7 +83,7 @@ __attribute__((noreturn)) static void become(const char *const *args, enum sink 
                                              int err)
 {
     const char *argv[ARGS_MAX + 2] = {unit_build_path("tenure")};
-    for (size_t i = 0; i < ARGS_MAX && args[i] != NULL; i++) {
+    for (size_t i = 0; i < ARGS_MAX && args[i] != nullptr; i++) {
         argv[i + 1] = args[i];
     }
     int ends[2];
@@ -112,8 +112,8 @@ __attribute__((noreturn)) static void become(const char *const *args, enum sink 
     for (int fd = 3; fd < 64; fd++) {
         (void)close(fd);
     }
-    char *copied[ARGS_MAX + 2] = {NULL};
-    for (size_t i = 0; argv[i] != NULL; i++) {
+    char *copied[ARGS_MAX + 2] = {nullptr};
+    for (size_t i = 0; argv[i] != nullptr; i++) {
         copied[i] = strdup(argv[i]);
     }
     execv(copied[0], copied);
@@ -150,7 +150,7 @@ static struct ran *run_into(struct fixture *fixture, enum sink sink, const char 
     return &fixture->ran;
 }
 
-#define RUN(fixture, ...) run_into(fixture, SINK_FILE, (const char *const[]){__VA_ARGS__, NULL})
+#define RUN(fixture, ...) run_into(fixture, SINK_FILE, (const char *const[]){__VA_ARGS__, nullptr})
 
 /* --- exit codes */
 
@@ -175,7 +175,7 @@ UNIT_WITH(test_cli__each_outcome_has_its_exit_code, set_up, tear_down)
         const struct fake_step step = ANSWER(outcome);
         fake_node_script(fixture->node, &step, 1);
         /* Without --ttl a renewal reads the lease first. */
-        const char *ttl = strcmp(rows[i].command, "renew") == 0 ? "--ttl=30s" : NULL;
+        const char *ttl = strcmp(rows[i].command, "renew") == 0 ? "--ttl=30s" : nullptr;
         struct ran *ran = RUN(fixture, rows[i].command, "k", ttl);
         assert_int_equal(ran->code, rows[i].code);
         assert_non_null(strstr(ran->out, outcome_kind_name(rows[i].kind)));
@@ -207,7 +207,7 @@ UNIT_WITH(test_cli__each_error_has_its_exit_code, set_up, tear_down)
         struct ran *ran = RUN(fixture, "take", "k", "--deadline", "20s", "--json");
         assert_int_equal(ran->code, codes[error]);
         assert_non_null(strstr(ran->err, api_error_name(error)));
-        json_t *object = json_loads(ran->out, 0, NULL);
+        json_t *object = json_loads(ran->out, 0, nullptr);
         const char *code =
             json_string_value(json_object_get(json_object_get(object, "error"), "code"));
         assert_string_equal(code, api_error_name(error));
@@ -245,7 +245,7 @@ UNIT_WITH(test_cli__an_output_that_takes_nothing_is_an_error, set_up, tear_down)
     static const enum sink sinks[] = {SINK_FULL, SINK_BROKEN_PIPE, SINK_CLOSED};
     static const char *const words[] = {"take", "status", "count", "list", "metrics"};
     for (size_t i = 0; i < sizeof sinks / sizeof sinks[0]; i++) {
-        struct ran *ran = run_into(fixture, sinks[i], (const char *const[]){"take", "k", NULL});
+        struct ran *ran = run_into(fixture, sinks[i], (const char *const[]){"take", "k", nullptr});
         assert_int_equal(ran->code, 8);
         assert_non_null(strstr(ran->err, "standard output"));
     }
@@ -253,10 +253,11 @@ UNIT_WITH(test_cli__an_output_that_takes_nothing_is_an_error, set_up, tear_down)
     const struct fake_step step = {.kind = FAKE_STEP_ANSWER, .reply = {.count = 3}};
     fake_node_script(fixture->node, &step, 1);
     for (size_t i = 1; i < sizeof words / sizeof words[0]; i++) {
-        const char *const args[] = {words[i], "--json", NULL};
+        const char *const args[] = {words[i], "--json", nullptr};
         assert_int_equal(run_into(fixture, SINK_FULL, args)->code, 8);
     }
-    assert_int_equal(run_into(fixture, SINK_FULL, (const char *const[]){"--help", NULL})->code, 8);
+    assert_int_equal(run_into(fixture, SINK_FULL, (const char *const[]){"--help", nullptr})->code,
+                     8);
 }
 
 UNIT_WITH(test_cli__no_node_is_unavailable, set_up, tear_down)
@@ -599,7 +600,7 @@ UNIT_WITH(test_cli__a_refusal_names_the_holder, set_up, tear_down)
     assert_string_equal(ran->out, "sbx-1 LOST holder=gateway-a state=del holder_token=5 "
                                   "holder_ms_left=1200\n");
     ran = RUN(fixture, "renew", "sbx-1", "--owner", "gateway-a", "--ttl=30s", "--json");
-    json_t *object = json_loads(ran->out, 0, NULL);
+    json_t *object = json_loads(ran->out, 0, nullptr);
     json_t *only = json_array_get(json_object_get(object, "outcomes"), 0);
     json_t *holder = json_object_get(only, "holder");
     assert_string_equal(json_string_value(json_object_get(only, "key")), "sbx-1");
@@ -666,7 +667,7 @@ UNIT_WITH(test_cli__no_key_can_drive_a_terminal, set_up, tear_down)
         for (const char *at = fixture->ran.out; *at != '\0'; at++) {
             assert_true((*at >= 0x20 && *at < 0x7f) || (*at == '\n' && at[1] == '\0'));
         }
-        json_t *object = json_loads(fixture->ran.out, 0, NULL);
+        json_t *object = json_loads(fixture->ran.out, 0, nullptr);
         assert_non_null(object);
         json_decref(object);
     }
@@ -683,20 +684,20 @@ UNIT_WITH(test_cli__a_list_goes_through_its_pages, set_up, tear_down)
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &leases[1], .lease_count = 1}}};
     fake_node_script(fixture->node, pages, 2);
     struct ran *ran = RUN(fixture, "list", "--json");
-    json_t *object = json_loads(ran->out, 0, NULL);
+    json_t *object = json_loads(ran->out, 0, nullptr);
     assert_int_equal(json_array_size(json_object_get(object, "leases")), 2);
     assert_true(json_is_false(json_object_get(object, "more")));
     json_decref(object);
     fake_node_script(fixture->node, pages, 2);
     ran = RUN(fixture, "list", "--json", "--limit", "1");
-    object = json_loads(ran->out, 0, NULL);
+    object = json_loads(ran->out, 0, nullptr);
     assert_int_equal(json_array_size(json_object_get(object, "leases")), 1);
     assert_true(json_is_true(json_object_get(object, "more")));
     json_decref(object);
     const struct fake_step empty = {.kind = FAKE_STEP_ANSWER};
     fake_node_script(fixture->node, &empty, 1);
     ran = RUN(fixture, "list", "--json");
-    object = json_loads(ran->out, 0, NULL);
+    object = json_loads(ran->out, 0, nullptr);
     assert_int_equal(json_array_size(json_object_get(object, "leases")), 0);
     json_decref(object);
 }
@@ -711,7 +712,7 @@ UNIT_WITH(test_cli__nobody_is_null, set_up, tear_down)
     assert_int_equal(RUN(fixture, "owner", "k")->code, 0);
     assert_string_equal(fixture->ran.out, "k none\n");
     struct ran *ran = RUN(fixture, "owner", "k", "--json");
-    json_t *object = json_loads(ran->out, 0, NULL);
+    json_t *object = json_loads(ran->out, 0, nullptr);
     assert_true(json_is_null(json_array_get(json_object_get(object, "leases"), 0)));
     json_decref(object);
 }
@@ -739,7 +740,7 @@ UNIT_WITH(test_cli__ready_is_an_exit_code, set_up, tear_down)
         assert_int_equal(RUN(fixture, "status", "--ready", "--voter")->code, rows[i].voter_code);
         assert_non_null(strstr(fixture->ran.out, rows[i].ready ? "ready: yes\n" : "ready: no\n"));
         struct ran *ran = RUN(fixture, "status", "--json");
-        json_t *object = json_loads(ran->out, 0, NULL);
+        json_t *object = json_loads(ran->out, 0, nullptr);
         assert_int_equal(json_is_true(json_object_get(object, "ready")), rows[i].ready);
         /* beyond what JSON's readers can hold */
         assert_string_equal(json_string_value(json_object_get(object, "token")),
@@ -873,7 +874,7 @@ UNIT_WITH(test_cli__an_invitation_for_this_machine_only_says_so, set_up, tear_do
         fake_node_script(fixture->node, &step, 1);
         assert_int_equal(RUN(fixture, "cluster", "invite")->code, 0);
         assert_string_equal(fixture->ran.out, "a-secret\n");
-        assert_int_equal(strstr(fixture->ran.err, "this machine only") != NULL, i < 2);
+        assert_int_equal(strstr(fixture->ran.err, "this machine only") != nullptr, i < 2);
     }
 }
 
@@ -950,7 +951,7 @@ static unsigned files_in(const char *folder)
     unsigned count = 0;
     DIR *files = opendir(folder);
     assert_non_null(files);
-    while (readdir(files) != NULL) {
+    while (readdir(files) != nullptr) {
         count++;
     }
     (void)closedir(files);

@@ -32,7 +32,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
                           .token = event->verdict.token,
                           .present_token = event->present_token,
                           .epoch = event->verdict.epoch,
-                          .cause = tenure_event_cause(event, NULL)};
+                          .cause = tenure_event_cause(event, nullptr)};
     (void)snprintf(told->key, sizeof told->key, "%s", event->verdict.key);
     (void)pthread_cond_signal(&fixture->more);
     pthread_mutex_unlock(&fixture->lock);
@@ -62,9 +62,9 @@ void expect_event(struct fixture *fixture, enum tenure_event_kind kind, const ch
 
 struct tenure_client *gateway_connect(const struct fixture *fixture, const char *owner)
 {
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     const struct tenure_options options = {.socket = fixture->socket, .owner = owner};
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     return client;
 }
 
@@ -81,8 +81,8 @@ void gateway_start_node(struct fixture *fixture)
         (void)execl(unit_build_path("tenured"), "tenured", "--data", data, "--socket",
                     fixture->socket, "--listen", "127.0.0.1:0", "--reserve", "1MiB",
                     "--connections-max",
-                    fixture->connections_max != NULL ? fixture->connections_max : "0",
-                    (char *)NULL);
+                    fixture->connections_max != nullptr ? fixture->connections_max : "0",
+                    (char *)nullptr);
         _exit(127);
     }
 }
@@ -93,12 +93,12 @@ int gateway_set_up(void **state)
     fake_folder_make(fixture->folder, sizeof fixture->folder);
     (void)snprintf(fixture->socket, sizeof fixture->socket, "%s/api.sock", fixture->folder);
     gateway_start_node(fixture);
-    (void)pthread_mutex_init(&fixture->lock, NULL);
-    (void)pthread_cond_init(&fixture->more, NULL);
+    (void)pthread_mutex_init(&fixture->lock, nullptr);
+    (void)pthread_cond_init(&fixture->more, nullptr);
     fixture->client = gateway_connect(fixture, "gateway-a");
     fixture->other = gateway_connect(fixture, "gateway-b");
     const struct tenure_cluster_call found = {.voters = 1, .deadline_ms = WAIT_MS};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     if (tenure_cluster_init(fixture->client, &found, &reply, &failure) != TENURE_ERROR_NONE) {
         fail_msg("%s", failure.message);
@@ -106,7 +106,7 @@ int gateway_set_up(void **state)
     tenure_reply_free(reply);
     const struct tenure_keeper_options options = {.on_event = on_event, .ctx = fixture};
     *state = fixture;
-    return tenure_keeper_create(fixture->client, &options, &fixture->keeper, NULL) ==
+    return tenure_keeper_create(fixture->client, &options, &fixture->keeper, nullptr) ==
                    TENURE_ERROR_NONE
                ? 0
                : -1;
@@ -120,7 +120,7 @@ int gateway_tear_down(void **state)
     tenure_client_destroy(fixture->other);
     (void)kill(fixture->node, SIGCONT);
     (void)kill(fixture->node, SIGKILL);
-    (void)waitpid(fixture->node, NULL, 0);
+    (void)waitpid(fixture->node, nullptr, 0);
     char command[192];
     (void)snprintf(command, sizeof command, "rm -rf %s/data", fixture->folder);
     int code = system(command);
@@ -134,15 +134,16 @@ int gateway_tear_down(void **state)
 void sleep_ms(unsigned ms)
 {
     const struct timespec time = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
-    (void)nanosleep(&time, NULL);
+    (void)nanosleep(&time, nullptr);
 }
 
 uint64_t claim(struct fixture *fixture, const char *key)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = key, .meta = "url", .meta_len = 3};
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, nullptr),
+                     TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_GRANTED);
     uint64_t token = reply->outcomes[0].token;
     tenure_reply_free(reply);
@@ -151,7 +152,7 @@ uint64_t claim(struct fixture *fixture, const char *key)
 
 bool holds(struct fixture *fixture, const char *key)
 {
-    return tenure_keeper_holds(fixture->keeper, NULL, key);
+    return tenure_keeper_holds(fixture->keeper, nullptr, key);
 }
 
 typedef enum tenure_error (*call_fn)(struct tenure_client *client, const struct tenure_call *call,
@@ -161,10 +162,10 @@ typedef enum tenure_error (*call_fn)(struct tenure_client *client, const struct 
 static enum tenure_outcome_kind ask_as_other(struct fixture *fixture, call_fn ask, const char *key,
                                              uint64_t ttl_ms)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {.ttl_ms = ttl_ms, .items = &item, .item_count = 1};
-    assert_int_equal(ask(fixture->other, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(ask(fixture->other, &call, &reply, nullptr), TENURE_ERROR_NONE);
     enum tenure_outcome_kind kind = reply->outcomes[0].kind;
     tenure_reply_free(reply);
     return kind;

@@ -36,45 +36,45 @@ static void *wait_for_key(void *ctx)
                                      .cancel_fd = crowd->cancel_fd,
                                      .items = crowd->started++ % 2 == 0 ? &kept : &marked,
                                      .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    if (tenure_claim(crowd->client, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+    struct tenure_reply *reply = nullptr;
+    if (tenure_claim(crowd->client, &call, &reply, nullptr) == TENURE_ERROR_NONE) {
         crowd->granted += reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED ? 1 : 0;
         tenure_reply_free(reply);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A lease and a marker outlast their TTL among the waiters, and both can then be released. */
 static void hold_among_waiters(struct fixture *fixture, rlim_t files_max)
 {
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call mark = {.ttl_ms = TTL_MS, .items = &marked, .item_count = 1};
     const struct tenure_call release = {.items = &kept, .item_count = 1};
     (void)claim(fixture, kept.key);
-    assert_int_equal(tenure_teardown_begin(fixture->client, &mark, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(fixture->client, &mark, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     assert_non_null(teardown);
     tenure_reply_free(reply);
-    reply = NULL;
+    reply = nullptr;
 
     struct crowd crowd = {.client = fixture->client, .cancel_fd = eventfd(0, EFD_CLOEXEC)};
     struct rlimit before;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &before), 0);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){files_max, before.rlim_max}), 0);
     for (unsigned i = 0; i < WAITERS; i++) {
-        assert_int_equal(pthread_create(&crowd.threads[i], NULL, wait_for_key, &crowd), 0);
+        assert_int_equal(pthread_create(&crowd.threads[i], nullptr, wait_for_key, &crowd), 0);
     }
     sleep_ms(2 * TTL_MS);
     bool has_lease = holds(fixture, kept.key);
     bool has_marker = tenure_teardown_holds(teardown);
     unsigned granted = crowd.granted;
-    enum tenure_error released = tenure_keeper_release(fixture->keeper, &release, &reply, NULL);
-    enum tenure_error ended = tenure_teardown_end(teardown, 0, NULL);
+    enum tenure_error released = tenure_keeper_release(fixture->keeper, &release, &reply, nullptr);
+    enum tenure_error ended = tenure_teardown_end(teardown, 0, nullptr);
 
     assert_int_equal(eventfd_write(crowd.cancel_fd, 1), 0);
     for (unsigned i = 0; i < WAITERS; i++) {
-        assert_int_equal(pthread_join(crowd.threads[i], NULL), 0);
+        assert_int_equal(pthread_join(crowd.threads[i], nullptr), 0);
     }
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
     (void)close(crowd.cancel_fd);
@@ -97,12 +97,12 @@ UNIT_WITH(test_crowds__holders_renew_at_the_connection_limit_of_the_node,
 {
     struct fixture *fixture = *state;
     assert_int_equal(kill(fixture->node, SIGTERM), 0);
-    assert_int_equal(waitpid(fixture->node, NULL, 0), fixture->node);
+    assert_int_equal(waitpid(fixture->node, nullptr, 0), fixture->node);
     fixture->connections_max = CONNECTIONS_MAX;
     gateway_start_node(fixture);
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call patient = {.deadline_ms = WAIT_MS};
-    assert_int_equal(tenure_count(fixture->client, &patient, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_count(fixture->client, &patient, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     hold_among_waiters(fixture, FILES_MAX + WAITERS);
 }

@@ -26,14 +26,14 @@ UNIT_WITH(test_keeper__a_lease_outlives_its_ttl, gateway_set_up, gateway_tear_do
         assert_true(holds(fixture, "box"));
         sleep_ms(TTL_MS / 5);
     }
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.items = &item, .item_count = 1};
-    assert_int_equal(tenure_owner(fixture->other, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_owner(fixture->other, &call, &reply, nullptr), TENURE_ERROR_NONE);
     assert_string_equal(reply->leases[0].owner, "gateway-a");
     assert_int_equal(reply->leases[0].token, token);
     tenure_reply_free(reply);
-    assert_int_equal(tenure_keeper_release(fixture->keeper, &call, &reply, NULL),
+    assert_int_equal(tenure_keeper_release(fixture->keeper, &call, &reply, nullptr),
                      TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_RELEASED);
     tenure_reply_free(reply);
@@ -47,20 +47,20 @@ UNIT_WITH(test_keeper__says_until_when_a_lease_is_ours, gateway_set_up, gateway_
     struct fixture *fixture = *state;
     uint64_t ttl_ns = TTL_MS * 1000000ull;
     uint64_t before_ns = tenure_now_ns();
-    assert_int_equal(tenure_keeper_until_ns(fixture->keeper, NULL, "box"), 0);
+    assert_int_equal(tenure_keeper_until_ns(fixture->keeper, nullptr, "box"), 0);
     (void)claim(fixture, "box");
-    uint64_t until_ns = tenure_keeper_until_ns(fixture->keeper, NULL, "box");
+    uint64_t until_ns = tenure_keeper_until_ns(fixture->keeper, nullptr, "box");
     assert_in_range(until_ns, before_ns + ttl_ns - ttl_ns / 100,
                     tenure_now_ns() + ttl_ns - ttl_ns / 100);
-    while (tenure_keeper_until_ns(fixture->keeper, NULL, "box") == until_ns) {
+    while (tenure_keeper_until_ns(fixture->keeper, nullptr, "box") == until_ns) {
         sleep_ms(1); /* until it is renewed */
     }
-    assert_true(tenure_keeper_until_ns(fixture->keeper, NULL, "box") > until_ns);
+    assert_true(tenure_keeper_until_ns(fixture->keeper, nullptr, "box") > until_ns);
     take_away(fixture, "box");
     while (holds(fixture, "box")) {
         sleep_ms(1);
     }
-    assert_int_equal(tenure_keeper_until_ns(fixture->keeper, NULL, "box"), 0);
+    assert_int_equal(tenure_keeper_until_ns(fixture->keeper, nullptr, "box"), 0);
 }
 
 static void count_up(void *ctx)
@@ -101,8 +101,8 @@ UNIT_WITH(test_keeper__a_loss_is_told_when_it_happens, gateway_set_up, gateway_t
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 30 * WAIT_MS, .items = &item, .item_count = 1};
     for (unsigned round = 0; round < 20; round++) {
-        struct tenure_reply *reply = NULL;
-        assert_int_equal(tenure_keeper_take(fixture->keeper, &call, &reply, NULL),
+        struct tenure_reply *reply = nullptr;
+        assert_int_equal(tenure_keeper_take(fixture->keeper, &call, &reply, nullptr),
                          TENURE_ERROR_NONE);
         tenure_reply_free(reply);
         expect_event(fixture, TENURE_EVENT_SAFE, "box");
@@ -119,14 +119,14 @@ UNIT_WITH(test_keeper__a_grant_to_our_name_elsewhere_is_a_loss, gateway_set_up, 
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 30 * WAIT_MS, .items = &item, .item_count = 1};
     struct tenure_client *twin = gateway_connect(fixture, "gateway-a");
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     for (unsigned round = 0; round < 20; round++) {
-        assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, NULL),
+        assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, nullptr),
                          TENURE_ERROR_NONE);
         tenure_reply_free(reply);
         assert_true(holds(fixture, "box"));
     }
-    assert_int_equal(tenure_claim(twin, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_claim(twin, &call, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_GRANTED);
     tenure_reply_free(reply);
     struct told told = next_event(fixture);
@@ -159,14 +159,14 @@ UNIT_WITH(test_keeper__of_two_namesakes_the_last_one_holds, gateway_set_up, gate
 {
     struct fixture *fixture = *state;
     struct tenure_client *namesake = gateway_connect(fixture, "gateway-a");
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
     uint64_t token = claim(fixture, "box");
     expect_event(fixture, TENURE_EVENT_SAFE, "box");
-    assert_int_equal(tenure_keeper_create(namesake, NULL, &keeper, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(namesake, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_GRANTED);
     assert_true(reply->outcomes[0].token > token);
     struct told told = next_event(fixture);
@@ -174,7 +174,7 @@ UNIT_WITH(test_keeper__of_two_namesakes_the_last_one_holds, gateway_set_up, gate
     tenure_reply_free(reply);
     assert_true(told.kind == TENURE_EVENT_LOST && told.final && told.token == token);
     for (unsigned i = 0; i < 10; i++) { /* twice as long as a lease lasts */
-        assert_true(tenure_keeper_holds(keeper, NULL, "box"));
+        assert_true(tenure_keeper_holds(keeper, nullptr, "box"));
         assert_false(holds(fixture, "box"));
         sleep_ms(TTL_MS / 5);
     }
@@ -210,7 +210,7 @@ static void *claim_and_release(void *ctx)
         .ttl_ms = TTL_MS, .deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
     const struct tenure_call release = {.deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
     for (unsigned i = 0; i < 200; i++) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         if (tenure_keeper_claim(fixture->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {
             return strdup(failure.message);
         }
@@ -221,7 +221,7 @@ static void *claim_and_release(void *ctx)
         }
         tenure_reply_free(reply);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* D12: whatever crosses, nobody believes in what the table has not, and nothing is left there. */
@@ -230,20 +230,20 @@ UNIT_WITH(test_keeper__claims_and_releases_do_not_cross, gateway_set_up, gateway
     struct fixture *fixture = *state;
     pthread_t threads[4];
     for (unsigned i = 0; i < 4; i++) {
-        assert_int_equal(pthread_create(&threads[i], NULL, claim_and_release, fixture), 0);
+        assert_int_equal(pthread_create(&threads[i], nullptr, claim_and_release, fixture), 0);
     }
     for (unsigned i = 0; i < 4; i++) {
-        void *failed = NULL;
+        void *failed = nullptr;
         assert_int_equal(pthread_join(threads[i], &failed), 0);
-        if (failed != NULL) {
+        if (failed != nullptr) {
             fail_msg("%s", (const char *)failed);
         }
     }
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.items = &item, .item_count = 1};
-    assert_int_equal(tenure_owner(fixture->other, &call, &reply, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(reply->leases[0].key != NULL, holds(fixture, "box"));
+    assert_int_equal(tenure_owner(fixture->other, &call, &reply, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(reply->leases[0].key != nullptr, holds(fixture, "box"));
     assert_false(holds(fixture, "box"));
     tenure_reply_free(reply);
 }
@@ -261,10 +261,10 @@ struct racer {
 static enum status count_renewals_and_send(void *ctx, int conn, struct slice bytes,
                                            uint64_t deadline_ns, int cancel_fd)
 {
-    if (memmem(bytes.base, bytes.len, "renew", 5) != NULL) {
+    if (memmem(bytes.base, bytes.len, "renew", 5) != nullptr) {
         (void)atomic_fetch_add((atomic_uint *)ctx, 1);
     }
-    return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+    return io_system()->send(nullptr, conn, bytes, deadline_ns, cancel_fd);
 }
 
 /* Each key once, so that a renewal which goes on is not ended by the next claim. */
@@ -277,19 +277,19 @@ static void *claim_and_release_anew(void *ctx)
         .ttl_ms = RACE_TTL_MS, .deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
     const struct tenure_call release = {.deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
     for (unsigned i = 0; i < RACES; i++) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         (void)snprintf(key, sizeof key, "box-%u-%u", racer->number, i);
-        if (tenure_keeper_claim(racer->keeper, &call, &reply, NULL) != TENURE_ERROR_NONE) {
+        if (tenure_keeper_claim(racer->keeper, &call, &reply, nullptr) != TENURE_ERROR_NONE) {
             return ctx;
         }
         tenure_reply_free(reply);
         sleep_ms((i + racer->number) % 16);
-        if (tenure_keeper_release(racer->keeper, &release, &reply, NULL) != TENURE_ERROR_NONE) {
+        if (tenure_keeper_release(racer->keeper, &release, &reply, nullptr) != TENURE_ERROR_NONE) {
             return ctx;
         }
         tenure_reply_free(reply);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* D12, as the node sees it: of all that was released nothing is renewed any more, nor there. */
@@ -300,17 +300,18 @@ UNIT_WITH(test_keeper__what_was_released_is_left_alone, gateway_set_up, gateway_
     struct io io = *io_system();
     io.ctx = &renewals;
     io.send = count_renewals_and_send;
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
     const struct tenure_options options = {.socket = fixture->socket, .owner = "gateway-c"};
-    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(client_create_with(&io, &options, &client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
     pthread_t threads[RACERS];
     struct racer racers[RACERS];
-    void *failed = NULL;
+    void *failed = nullptr;
     for (unsigned i = 0; i < RACERS; i++) {
         racers[i] = (struct racer){.keeper = keeper, .number = i};
-        assert_int_equal(pthread_create(&threads[i], NULL, claim_and_release_anew, &racers[i]), 0);
+        assert_int_equal(pthread_create(&threads[i], nullptr, claim_and_release_anew, &racers[i]),
+                         0);
     }
     for (unsigned i = 0; i < RACERS; i++) {
         assert_int_equal(pthread_join(threads[i], &failed), 0);
@@ -320,8 +321,8 @@ UNIT_WITH(test_keeper__what_was_released_is_left_alone, gateway_set_up, gateway_
     assert_true(before > RACES);
     sleep_ms(RACE_REST_MS);
     assert_int_equal(atomic_load(&renewals), before);
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_count(fixture->other, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_count(fixture->other, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->count, 0);
     tenure_reply_free(reply);
     tenure_keeper_destroy(keeper);
@@ -332,14 +333,14 @@ UNIT_WITH(test_keeper__what_was_released_is_left_alone, gateway_set_up, gateway_
 static void *wait_for_box(void *ctx)
 {
     struct fixture *fixture = ctx;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = TTL_MS,
                                      .wait_ms = WAIT_MS,
                                      .deadline_ms = WAIT_MS,
                                      .items = &item,
                                      .item_count = 1};
-    enum tenure_error error = tenure_keeper_claim(fixture->keeper, &call, &reply, NULL);
+    enum tenure_error error = tenure_keeper_claim(fixture->keeper, &call, &reply, nullptr);
     tenure_reply_free(reply);
     return (void *)(uintptr_t)error;
 }
@@ -348,18 +349,18 @@ static void *wait_for_box(void *ctx)
 UNIT_WITH(test_keeper__a_release_ends_at_its_deadline, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call take = {.ttl_ms = 2 * WAIT_MS, .items = &item, .item_count = 1};
     const struct tenure_call release = {.deadline_ms = 200, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_take(fixture->other, &take, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_take(fixture->other, &take, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     pthread_t waiter;
-    assert_int_equal(pthread_create(&waiter, NULL, wait_for_box, fixture), 0);
+    assert_int_equal(pthread_create(&waiter, nullptr, wait_for_box, fixture), 0);
     enum tenure_error error = TENURE_ERROR_NONE;
     uint64_t end_ns = tenure_now_ns() + WAIT_MS / 2 * NS_PER_MS;
     while (error == TENURE_ERROR_NONE && tenure_now_ns() < end_ns) { /* the claim may come later */
-        error = tenure_keeper_release(fixture->keeper, &release, &reply, NULL);
+        error = tenure_keeper_release(fixture->keeper, &release, &reply, nullptr);
         if (error == TENURE_ERROR_NONE) {
             tenure_reply_free(reply);
         }
@@ -367,7 +368,7 @@ UNIT_WITH(test_keeper__a_release_ends_at_its_deadline, gateway_set_up, gateway_t
     assert_int_equal(error, TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() < end_ns);
     released_by_other(fixture, "box");
-    void *failed = NULL;
+    void *failed = nullptr;
     assert_int_equal(pthread_join(waiter, &failed), 0);
     assert_null(failed);
 }
@@ -379,14 +380,14 @@ static void claim_while_dropping(void *ctx)
     const struct tenure_item item = {.key = "box"};
     struct tenure_call call = {
         .ttl_ms = TTL_MS, .deadline_ms = 100, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     uint64_t began_ns = tenure_now_ns();
-    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, NULL),
+    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, nullptr),
                      TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() >= began_ns + 100 * NS_PER_MS);
     call.deadline_ms = WAIT_MS;
     call.cancel_fd = eventfd(1, 0);
-    assert_int_equal(tenure_keeper_take(fixture->keeper, &call, &reply, NULL),
+    assert_int_equal(tenure_keeper_take(fixture->keeper, &call, &reply, nullptr),
                      TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() < began_ns + WAIT_MS / 2 * NS_PER_MS);
     (void)close(call.cancel_fd);
@@ -415,7 +416,7 @@ UNIT_WITH(test_keeper__a_child_process_holds_nothing, gateway_set_up, gateway_te
     pid_t child = fork();
     assert_true(child >= 0);
     if (child == 0) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         struct tenure_failure failure;
         const struct tenure_item item = {.key = "box"};
         const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
@@ -434,7 +435,7 @@ UNIT_WITH(test_keeper__a_child_process_holds_nothing, gateway_set_up, gateway_te
 UNIT_WITH(test_keeper__refuses_what_it_can_not_keep, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call marker = {
@@ -454,13 +455,13 @@ UNIT_WITH(test_keeper__refuses_what_it_can_not_keep, gateway_set_up, gateway_tea
 
 static struct tenure_teardown *begin_teardown(struct fixture *fixture)
 {
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
-    assert_int_equal(reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED, teardown != NULL);
+    assert_int_equal(reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED, teardown != nullptr);
     tenure_reply_free(reply);
     return teardown;
 }
@@ -476,17 +477,17 @@ UNIT_WITH(test_teardown__keeps_everybody_out_until_it_ends, gateway_set_up, gate
         assert_true(tenure_teardown_holds(teardown));
         sleep_ms(TTL_MS / 5);
     }
-    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(claimed_by_other(fixture, "box"), TENURE_OUTCOME_GRANTED);
     assert_null(begin_teardown(fixture)); /* now it is the other one's */
-    assert_int_equal(tenure_teardown_end(NULL, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(nullptr, 0, nullptr), TENURE_ERROR_NONE);
 }
 
 UNIT_WITH(test_teardown__refuses_what_the_node_refuses, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     struct tenure_failure failure;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call calls[] = {
@@ -521,7 +522,7 @@ UNIT_WITH(test_teardown__ends_by_itself_when_the_node_is_silent, gateway_set_up,
     assert_false(tenure_teardown_holds(teardown));
     assert_true(tenure_now_ns() >= until_ns);
     uint64_t began_ns = tenure_now_ns();
-    assert_int_not_equal(tenure_teardown_end(teardown, 300, NULL), TENURE_ERROR_NONE);
+    assert_int_not_equal(tenure_teardown_end(teardown, 300, nullptr), TENURE_ERROR_NONE);
     assert_true(!time_bounds_apply() || tenure_now_ns() - began_ns < 2000000000u);
     assert_int_equal(kill(fixture->node, SIGCONT), 0);
 }
@@ -530,8 +531,8 @@ UNIT_WITH(test_teardown__ends_by_itself_when_the_node_is_silent, gateway_set_up,
 static unsigned expect_unknown(const struct fake_step *steps, size_t count, uint64_t deadline_ms)
 {
     struct fixture fixture = {0};
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {
         .ttl_ms = TTL_MS, .deadline_ms = deadline_ms, .items = &item, .item_count = 1};

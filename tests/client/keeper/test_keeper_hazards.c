@@ -41,9 +41,9 @@ static void on_told(void *ctx, const struct tenure_event *event)
 
 static struct tenure_keeper *keep(struct tenure_client *client, struct listener *listener)
 {
-    struct tenure_keeper *keeper = NULL;
+    struct tenure_keeper *keeper = nullptr;
     const struct tenure_keeper_options options = {.on_event = on_told, .ctx = listener};
-    assert_int_equal(tenure_keeper_create(client, &options, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, &options, &keeper, nullptr), TENURE_ERROR_NONE);
     return keeper;
 }
 
@@ -58,10 +58,10 @@ static void wait_until_told(atomic_uint *what, unsigned count)
 
 static uint64_t acquire(struct tenure_keeper *keeper, const char *key, uint64_t ttl_ms)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {.ttl_ms = ttl_ms, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     uint64_t token =
         reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED ? reply->outcomes[0].token : 0;
     tenure_reply_free(reply);
@@ -98,9 +98,9 @@ static void wait_until_asked(struct fake_node *node, unsigned count)
 
 static struct tenure_client *client_of(const struct fake_node *node)
 {
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     return client;
 }
 
@@ -138,7 +138,7 @@ UNIT(test_keeper__no_answer_ends_the_renewals_C1)
         fake_node_script(node, &again, 1);
         assert_int_equal(acquire(keeper, "box", 100 * SHORT_TTL_MS), 77);
     }
-    assert_true(tenure_keeper_holds(keeper, NULL, "box"));
+    assert_true(tenure_keeper_holds(keeper, nullptr, "box"));
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
     fake_node_stop(node, false);
@@ -161,7 +161,7 @@ UNIT(test_keeper__a_cut_cluster_ends_belief_in_time_C3)
     wait_until_told(&listener.lost, 1);
     assert_in_range(atomic_load(&listener.lost_ns), before_ns + SHORT_TTL_MS * NS_PER_MS * 99 / 100,
                     after_ns + SHORT_TTL_MS * NS_PER_MS + SLACK_NS);
-    assert_false(tenure_keeper_holds(keeper, NULL, "box"));
+    assert_false(tenure_keeper_holds(keeper, nullptr, "box"));
     assert_int_equal(atomic_load(&listener.final), 0); /* nobody said that it is */
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
@@ -188,7 +188,7 @@ UNIT(test_keeper__a_renewal_counts_by_the_ttl_that_it_asked_for)
     wait_until_asked(node, 2);
     assert_int_equal(acquire(keeper, "box", 100 * TTL_MS), 78);
     sleep_ms(TTL_MS);
-    assert_true(tenure_keeper_holds(keeper, NULL, "box"));
+    assert_true(tenure_keeper_holds(keeper, nullptr, "box"));
     assert_int_equal(atomic_load(&listener.lost), 0);
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
@@ -209,11 +209,11 @@ UNIT(test_keeper__a_shorter_ttl_counts_while_its_claim_is_in_flight)
     assert_int_equal(acquire(keeper, "box", 100 * TTL_MS), 77);
     wait_until_told(&listener.safe, 1);
     sleep_ms(50); /* for the threads to fall asleep */
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {
         .ttl_ms = SHORT_TTL_MS, .deadline_ms = TTL_MS, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_UNKNOWN);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_UNKNOWN);
     wait_until_told(&listener.lost, 2); /* at the deadline, and again when the claim ends */
     assert_in_range(fake_node_seen(node).requests, 3, UINT32_MAX); /* it has tried to renew */
     tenure_keeper_destroy(keeper);
@@ -258,10 +258,10 @@ UNIT(test_keeper__lets_go_what_came_back_too_late)
 static int hold(const char *socket)
 {
     struct listener listener = {0};
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     const struct tenure_options options = {.socket = socket, .owner = "paused"};
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     struct tenure_keeper *keeper = keep(client, &listener);
     uint64_t token = acquire(keeper, "box", TTL_MS);
     uint64_t now_ns = tenure_now_ns();
@@ -274,7 +274,7 @@ static int hold(const char *socket)
         last_ns = now_ns;
         sleep_ms(1);
         now_ns = tenure_now_ns();
-        believes = tenure_keeper_holds(keeper, NULL, "box");
+        believes = tenure_keeper_holds(keeper, nullptr, "box");
     }
     wait_until_told(&listener.final, 1);
     (void)printf("%d %u\n", believes, atomic_load(&listener.final));
@@ -292,7 +292,8 @@ static FILE *start_holder(const struct fixture *fixture, pid_t *out_child)
         (void)dup2(ends[1], STDOUT_FILENO);
         (void)close(ends[0]);
         (void)close(ends[1]);
-        (void)execl("/proc/self/exe", "test_keeper_hazards", HOLDER, fixture->socket, (char *)NULL);
+        (void)execl("/proc/self/exe", "test_keeper_hazards", HOLDER, fixture->socket,
+                    (char *)nullptr);
         _exit(127);
     }
     (void)close(ends[1]);
@@ -301,10 +302,10 @@ static FILE *start_holder(const struct fixture *fixture, pid_t *out_child)
 
 static uint64_t token_of(const struct fixture *fixture, const char *key)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {.items = &item, .item_count = 1};
-    assert_int_equal(tenure_owner(fixture->other, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_owner(fixture->other, &call, &reply, nullptr), TENURE_ERROR_NONE);
     uint64_t token = reply->leases[0].token;
     tenure_reply_free(reply);
     return token;
@@ -353,36 +354,38 @@ static void count_up(void *ctx)
 
 static unsigned call_everything(struct caller *caller, const struct tenure_event *event)
 {
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     unsigned dropped = 0;
     const struct tenure_item items[] = {{.key = "box"}, {.key = "spare"}};
     const struct tenure_call claim_both = {.ttl_ms = TTL_MS, .items = items, .item_count = 2};
     const struct tenure_call release_both = {.items = items, .item_count = 2};
     const struct tenure_call reserved = {.ttl_ms = TTL_MS};
-    if (tenure_keeper_claim(caller->keeper, &claim_both, &reply, NULL) != TENURE_ERROR_NONE ||
+    if (tenure_keeper_claim(caller->keeper, &claim_both, &reply, nullptr) != TENURE_ERROR_NONE ||
         reply->outcomes[0].kind != TENURE_OUTCOME_HELD ||
         reply->outcomes[1].kind != TENURE_OUTCOME_GRANTED) {
         return 1;
     }
     tenure_reply_free(reply);
-    if (tenure_keeper_release(caller->keeper, &release_both, &reply, NULL) != TENURE_ERROR_NONE) {
+    if (tenure_keeper_release(caller->keeper, &release_both, &reply, nullptr) !=
+        TENURE_ERROR_NONE) {
         return 2;
     }
     tenure_reply_free(reply);
     struct tenure_reservation *reservation =
-        tenure_keeper_reserve(caller->keeper, NULL, "spare", NULL, NULL);
-    if (reservation == NULL || tenure_reservation_promote(&reservation, &reserved, &teardown,
-                                                          &reply, NULL) != TENURE_ERROR_NONE) {
+        tenure_keeper_reserve(caller->keeper, nullptr, "spare", nullptr, nullptr);
+    if (reservation == nullptr ||
+        tenure_reservation_promote(&reservation, &reserved, &teardown, &reply, nullptr) !=
+            TENURE_ERROR_NONE) {
         return 3;
     }
     tenure_reply_free(reply);
-    if (tenure_teardown_end(teardown, 0, NULL) != TENURE_ERROR_NONE) {
+    if (tenure_teardown_end(teardown, 0, nullptr) != TENURE_ERROR_NONE) {
         return 4;
     }
     /* The claim above has drawn a new epoch: this verdict is over. */
     bool ran = tenure_keeper_drop(caller->keeper, &event->verdict, count_up, &dropped);
-    return ran || dropped > 0 || tenure_keeper_holds(caller->keeper, NULL, "box") ? 5 : 0;
+    return ran || dropped > 0 || tenure_keeper_holds(caller->keeper, nullptr, "box") ? 5 : 0;
 }
 
 static void on_lost(void *ctx, const struct tenure_event *event)
@@ -400,7 +403,7 @@ UNIT_WITH(test_keeper__everything_can_be_called_from_its_events_C8,
     struct caller caller = {.fixture = *state};
     const struct tenure_keeper_options options = {.on_event = on_lost, .ctx = &caller};
     caller.client = gateway_connect(caller.fixture, "gateway-c");
-    assert_int_equal(tenure_keeper_create(caller.client, &options, &caller.keeper, NULL),
+    assert_int_equal(tenure_keeper_create(caller.client, &options, &caller.keeper, nullptr),
                      TENURE_ERROR_NONE);
     (void)acquire(caller.keeper, "box", TTL_MS);
     take_away(caller.fixture, "box");
@@ -419,19 +422,19 @@ static int try_everything(struct fixture *fixture, struct tenure_teardown *teard
 {
     const struct tenure_call call = {.ttl_ms = TTL_MS};
     const struct tenure_shutdown how = {0};
-    struct tenure_teardown *promoted = NULL;
-    struct tenure_reply *reply = NULL;
-    if (tenure_reservation_promote(&reservation, &call, &promoted, &reply, NULL) !=
+    struct tenure_teardown *promoted = nullptr;
+    struct tenure_reply *reply = nullptr;
+    if (tenure_reservation_promote(&reservation, &call, &promoted, &reply, nullptr) !=
         TENURE_ERROR_INVALID) {
         return 1;
     }
     tenure_reservation_end(reservation);
-    if (tenure_keeper_reserve(fixture->keeper, NULL, "box", NULL, NULL) != NULL ||
-        tenure_keeper_reusable(fixture->keeper, NULL, "box") || holds(fixture, "box")) {
+    if (tenure_keeper_reserve(fixture->keeper, nullptr, "box", nullptr, nullptr) != nullptr ||
+        tenure_keeper_reusable(fixture->keeper, nullptr, "box") || holds(fixture, "box")) {
         return 2;
     }
     if (tenure_teardown_holds(teardown) ||
-        tenure_teardown_end(teardown, 0, NULL) != TENURE_ERROR_NONE) {
+        tenure_teardown_end(teardown, 0, nullptr) != TENURE_ERROR_NONE) {
         return 3;
     }
     if (tenure_client_shutdown(&fixture->client, &fixture->keeper, &how) != 0) {
@@ -442,7 +445,7 @@ static int try_everything(struct fixture *fixture, struct tenure_teardown *teard
  * for ever. */
 #if !defined(__SANITIZE_THREAD__) && !defined(__SANITIZE_ADDRESS__)
     struct listener listener = {0};
-    struct tenure_client *client = gateway_connect(fixture, NULL);
+    struct tenure_client *client = gateway_connect(fixture, nullptr);
     struct tenure_keeper *keeper = keep(client, &listener);
     bool own = acquire(keeper, "child", TTL_MS) != 0 && acquire(keeper, "box", TTL_MS) == 0;
     fixture->client = client;
@@ -460,17 +463,17 @@ UNIT_WITH(test_keeper__a_child_process_costs_its_parent_nothing_C7,
           gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     const struct tenure_item item = {.key = "dying"};
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
     (void)claim(fixture, "box");
-    assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     struct tenure_reservation *reservation =
-        tenure_keeper_reserve(fixture->keeper, NULL, "idle", NULL, NULL);
-    (void)fflush(NULL); /* or the child writes it again */
+        tenure_keeper_reserve(fixture->keeper, nullptr, "idle", nullptr, nullptr);
+    (void)fflush(nullptr); /* or the child writes it again */
     for (unsigned i = 0; i < 4; i++) {
         int status = -1;
         pid_t child = fork();
@@ -489,9 +492,9 @@ UNIT_WITH(test_keeper__a_child_process_costs_its_parent_nothing_C7,
     assert_true(holds(fixture, "box") && tenure_teardown_holds(teardown));
     assert_int_equal(claimed_by_other(fixture, "box"), TENURE_OUTCOME_HELD);
     assert_int_equal(claimed_by_other(fixture, "dying"), TENURE_OUTCOME_HELD);
-    assert_null(tenure_keeper_reserve(fixture->keeper, NULL, "idle", NULL, NULL));
+    assert_null(tenure_keeper_reserve(fixture->keeper, nullptr, "idle", nullptr, nullptr));
     tenure_reservation_end(reservation);
-    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
 }
 
 /* --- leaks, electors, crowds -------------------------------------------------------------------
@@ -503,7 +506,7 @@ static unsigned entries_of(const char *path)
     unsigned count = 0;
     DIR *folder = opendir(path);
     assert_non_null(folder);
-    while (readdir(folder) != NULL) {
+    while (readdir(folder) != nullptr) {
         count++;
     }
     (void)closedir(folder);
@@ -518,17 +521,17 @@ UNIT_WITH(test_keeper__keepers_and_teardowns_leave_nothing_behind_C10,
     unsigned descriptors = entries_of("/proc/self/fd");
     unsigned threads = entries_of("/proc/self/task");
     for (unsigned i = 0; i < 30; i++) {
-        struct tenure_reply *reply = NULL;
-        struct tenure_teardown *teardown = NULL;
+        struct tenure_reply *reply = nullptr;
+        struct tenure_teardown *teardown = nullptr;
         const struct tenure_item item = {.key = "dying"};
         const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
         struct tenure_client *client = gateway_connect(fixture, "gateway-c");
         struct tenure_keeper *keeper = keep(client, &listener);
         assert_int_not_equal(acquire(keeper, "box", TTL_MS), 0);
-        assert_int_equal(tenure_teardown_begin(client, &call, &teardown, &reply, NULL),
+        assert_int_equal(tenure_teardown_begin(client, &call, &teardown, &reply, nullptr),
                          TENURE_ERROR_NONE);
         tenure_reply_free(reply);
-        assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+        assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
         tenure_keeper_destroy(keeper);
         tenure_client_destroy(client);
     }
@@ -576,7 +579,7 @@ static enum status count_and_send(void *ctx, int conn, struct slice bytes, uint6
                                   int cancel_fd)
 {
     (void)atomic_fetch_add((atomic_uint *)ctx, 1);
-    return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+    return io_system()->send(nullptr, conn, bytes, deadline_ns, cancel_fd);
 }
 
 /* W8: a loss that is seen costs no call, behind which it would wait while thousands are renewed. */
@@ -588,15 +591,15 @@ UNIT_WITH(test_keeper__a_takeover_is_believed_unasked, gateway_set_up, gateway_t
     struct io io = *io_system();
     io.ctx = &sent;
     io.send = count_and_send;
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     const struct tenure_options options = {.socket = fixture->socket, .owner = "gateway-c"};
-    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(client_create_with(&io, &options, &client, nullptr), TENURE_ERROR_NONE);
     struct tenure_keeper *keeper = keep(client, &listener);
     static const char *const keys[] = {"stays", "first", "box"};
     const struct tenure_item items[] = {{.key = keys[0]}, {.key = keys[1]}, {.key = keys[2]}};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call call = {.ttl_ms = 30 * WAIT_MS, .items = items, .item_count = 3};
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     wait_until_told(&sent, 3); /* claim, watch, the renewal that a watch begins with */
     take_away(fixture, keys[1]);
@@ -605,7 +608,7 @@ UNIT_WITH(test_keeper__a_takeover_is_believed_unasked, gateway_set_up, gateway_t
     take_away(fixture, keys[2]);
     wait_until_told(&listener.final, 2);
     unsigned after = atomic_load(&sent);
-    bool stays = tenure_keeper_holds(keeper, NULL, keys[0]);
+    bool stays = tenure_keeper_holds(keeper, nullptr, keys[0]);
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
     assert_int_equal(after, before);
@@ -621,9 +624,9 @@ UNIT_WITH(test_keeper__many_leases_cost_few_calls_C13, gateway_set_up, gateway_t
     struct io io = *io_system();
     io.ctx = &sent;
     io.send = count_and_send;
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     const struct tenure_options options = {.socket = fixture->socket, .owner = "gateway-c"};
-    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(client_create_with(&io, &options, &client, nullptr), TENURE_ERROR_NONE);
     struct tenure_keeper *keeper = keep(client, &listener);
     static char keys[MANY][12];
     struct tenure_item items[MANY_PER_CALL] = {{0}};
@@ -631,10 +634,11 @@ UNIT_WITH(test_keeper__many_leases_cost_few_calls_C13, gateway_set_up, gateway_t
         (void)snprintf(keys[i], sizeof keys[i], "box-%u", i);
         items[i % MANY_PER_CALL].key = keys[i];
         if ((i + 1) % MANY_PER_CALL == 0) {
-            struct tenure_reply *reply = NULL;
+            struct tenure_reply *reply = nullptr;
             const struct tenure_call call = {
                 .ttl_ms = MANY_TTL_MS, .items = items, .item_count = MANY_PER_CALL};
-            assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+            assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr),
+                             TENURE_ERROR_NONE);
             tenure_reply_free(reply);
         }
     }
@@ -643,7 +647,7 @@ UNIT_WITH(test_keeper__many_leases_cost_few_calls_C13, gateway_set_up, gateway_t
     sleep_ms(2 * MANY_TTL_MS);
     assert_in_range(atomic_load(&sent) - before, 4, 6 * 15); /* 15 each third of the TTL */
     for (unsigned i = 0; i < MANY; i++) {
-        assert_true(tenure_keeper_holds(keeper, NULL, keys[i]));
+        assert_true(tenure_keeper_holds(keeper, nullptr, keys[i]));
     }
     assert_int_equal(atomic_load(&listener.lost) + atomic_load(&listener.final), 0);
     tenure_keeper_destroy(keeper);
@@ -668,16 +672,16 @@ static void *take_and_release(void *ctx)
         .ttl_ms = 10 * TTL_MS, .deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
     const struct tenure_call release = {.deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
     for (unsigned i = 0; i < CROWD_ROUNDS && !member->failed; i++) {
-        struct tenure_reply *reply = NULL;
-        member->failed = tenure_keeper_take(keeper, &take, &reply, NULL) != TENURE_ERROR_NONE;
+        struct tenure_reply *reply = nullptr;
+        member->failed = tenure_keeper_take(keeper, &take, &reply, nullptr) != TENURE_ERROR_NONE;
         member->tokens[i] = member->failed ? 0 : reply->outcomes[0].token;
         tenure_reply_free(reply);
-        reply = NULL;
-        member->failed = member->failed ||
-                         tenure_keeper_release(keeper, &release, &reply, NULL) != TENURE_ERROR_NONE;
+        reply = nullptr;
+        member->failed = member->failed || tenure_keeper_release(keeper, &release, &reply,
+                                                                 nullptr) != TENURE_ERROR_NONE;
         tenure_reply_free(reply);
     }
-    return NULL;
+    return nullptr;
 }
 
 static int compare_tokens(const void *a, const void *b)
@@ -698,10 +702,10 @@ UNIT_WITH(test_keeper__a_crowd_shares_one_key_C16, gateway_set_up, gateway_tear_
     assert_non_null(members);
     for (unsigned i = 0; i < CROWD; i++) {
         members[i].fixture = fixture;
-        assert_int_equal(pthread_create(&threads[i], NULL, take_and_release, &members[i]), 0);
+        assert_int_equal(pthread_create(&threads[i], nullptr, take_and_release, &members[i]), 0);
     }
     for (unsigned i = 0; i < CROWD; i++) {
-        assert_int_equal(pthread_join(threads[i], NULL), 0);
+        assert_int_equal(pthread_join(threads[i], nullptr), 0);
         assert_false(members[i].failed);
         for (unsigned round = 0; round < CROWD_ROUNDS; round++) {
             assert_true(round == 0 || members[i].tokens[round] > members[i].tokens[round - 1]);

@@ -26,9 +26,9 @@ struct gateway {
 static enum status send_late(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                              int cancel_fd)
 {
-    bool is_probe = memmem(bytes.base, bytes.len, "hello", 5) != NULL;
+    bool is_probe = memmem(bytes.base, bytes.len, "hello", 5) != nullptr;
     sleep_ms(is_probe ? 0 : atomic_load((atomic_uint *)ctx));
-    return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+    return io_system()->send(nullptr, conn, bytes, deadline_ns, cancel_fd);
 }
 
 /* Lease i has a namespace and a TTL of its own; the first is "box" in the default namespace. */
@@ -44,17 +44,17 @@ static void open_gateway(struct gateway *gateway, unsigned kinds, uint64_t ttl_m
     gateway->io = *io_system();
     gateway->io.ctx = &gateway->latency_ms;
     gateway->io.send = send_late;
-    assert_int_equal(client_create_with(&gateway->io, &options, &gateway->client, NULL),
+    assert_int_equal(client_create_with(&gateway->io, &options, &gateway->client, nullptr),
                      TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_create(gateway->client, NULL, &gateway->keeper, NULL),
+    assert_int_equal(tenure_keeper_create(gateway->client, nullptr, &gateway->keeper, nullptr),
                      TENURE_ERROR_NONE);
     for (unsigned i = 0; i < kinds; i++) {
         char ns[16];
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         const struct tenure_call call = {
             .ns = ns, .ttl_ms = ttl_ms + i, .items = &item, .item_count = 1};
         lease_namespace(i, ns, sizeof ns);
-        assert_int_equal(tenure_keeper_claim(gateway->keeper, &call, &reply, NULL),
+        assert_int_equal(tenure_keeper_claim(gateway->keeper, &call, &reply, nullptr),
                          TENURE_ERROR_NONE);
         tenure_reply_free(reply);
     }
@@ -70,10 +70,10 @@ UNIT_WITH(test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl,
     sleep_ms(2 * TTL_MS);
     for (unsigned i = 0; i < KINDS; i++) {
         char ns[16];
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         const struct tenure_call call = {.ns = ns};
         lease_namespace(i, ns, sizeof ns);
-        assert_int_equal(tenure_list(gateway.fixture->other, &call, &reply, NULL),
+        assert_int_equal(tenure_list(gateway.fixture->other, &call, &reply, nullptr),
                          TENURE_ERROR_NONE);
         held += reply->lease_count == 1 && reply->leases[0].ttl_ms == TTL_MS + i &&
                 tenure_keeper_holds(gateway.keeper, ns, "box");
@@ -122,17 +122,17 @@ UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh,
           gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 12000, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(kill(fixture->node, SIGSTOP), 0);
     sleep_ms(4100);
     uint64_t began_ns = tenure_now_ns();
-    assert_int_not_equal(tenure_teardown_end(teardown, 50, NULL), TENURE_ERROR_NONE);
+    assert_int_not_equal(tenure_teardown_end(teardown, 50, nullptr), TENURE_ERROR_NONE);
     assert_true(tenure_now_ns() - began_ns <= 3000 * NS_PER_MS);
 }
 
@@ -148,33 +148,33 @@ static enum status relay_send(void *ctx, int conn, struct slice bytes, uint64_t 
                               int cancel_fd)
 {
     struct relay *relay = ctx;
-    bool renews = memmem(bytes.base, bytes.len, "renew", 5) != NULL ||
-                  memmem(bytes.base, bytes.len, "heartbeat", 9) != NULL;
+    bool renews = memmem(bytes.base, bytes.len, "renew", 5) != nullptr ||
+                  memmem(bytes.base, bytes.len, "heartbeat", 9) != nullptr;
     if (renews && tenure_now_ns() >= relay->from_ns && !atomic_exchange(&relay->has_hung, true)) {
         atomic_store(&relay->conn, conn);
     }
     return conn == atomic_load(&relay->conn)
                ? STATUS_OK
-               : io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+               : io_system()->send(nullptr, conn, bytes, deadline_ns, cancel_fd);
 }
 
 static void relay_close(void *ctx, int conn, bool ours)
 {
     int hung = conn;
     (void)atomic_compare_exchange_strong(&((struct relay *)ctx)->conn, &hung, -1);
-    io_system()->close(NULL, conn, ours);
+    io_system()->close(nullptr, conn, ours);
 }
 
 static struct tenure_client *relay_client(struct relay *relay, const struct fixture *fixture)
 {
     const struct tenure_options options = {.socket = fixture->socket};
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     *relay = (struct relay){.io = *io_system(), .conn = -1};
     relay->from_ns = tenure_now_ns() + ms_to_ns(1500);
     relay->io.ctx = relay;
     relay->io.send = relay_send;
     relay->io.close = relay_close;
-    assert_int_equal(client_create_with(&relay->io, &options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(client_create_with(&relay->io, &options, &client, nullptr), TENURE_ERROR_NONE);
     return client;
 }
 
@@ -183,18 +183,18 @@ UNIT_WITH(test_keeper_latency__a_renewal_leaves_a_silent_connection,
 {
     struct relay relay;
     struct tenure_client *client = relay_client(&relay, *state);
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 6000, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    while (!atomic_load(&relay.has_hung) && tenure_keeper_holds(keeper, NULL, "box")) {
+    while (!atomic_load(&relay.has_hung) && tenure_keeper_holds(keeper, nullptr, "box")) {
         sleep_ms(10);
     }
-    outlast(tenure_keeper_until_ns(keeper, NULL, "box"), 0);
-    bool holds = tenure_keeper_holds(keeper, NULL, "box");
+    outlast(tenure_keeper_until_ns(keeper, nullptr, "box"), 0);
+    bool holds = tenure_keeper_holds(keeper, nullptr, "box");
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
     assert_true(holds && atomic_load(&relay.has_hung));
@@ -206,18 +206,18 @@ UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_leaves_a_silent_connection,
 {
     struct relay relay;
     struct tenure_client *client = relay_client(&relay, *state);
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 24000, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_teardown_begin(client, &call, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(client, &call, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     while (!atomic_load(&relay.has_hung) && tenure_teardown_holds(teardown)) {
         sleep_ms(10);
     }
     uint64_t end_ns = tenure_now_ns() + ms_to_ns(7500);
-    assert_int_equal(tenure_teardown_end(teardown, 7500, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 7500, nullptr), TENURE_ERROR_NONE);
     tenure_client_destroy(client);
     assert_true(tenure_now_ns() < end_ns && atomic_load(&relay.has_hung));
 }
@@ -226,12 +226,12 @@ UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_leaves_a_silent_connection,
 UNIT_WITH(test_keeper_latency__a_slow_renewal_may_finish, gateway_set_up, gateway_tear_down)
 {
     struct gateway gateway = {.fixture = *state};
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "marked"};
     const struct tenure_call call = {.ttl_ms = 19500, .items = &item, .item_count = 1};
     open_gateway(&gateway, 1, call.ttl_ms);
-    assert_int_equal(tenure_teardown_begin(gateway.client, &call, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(gateway.client, &call, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     atomic_store(&gateway.latency_ms, TENURE_DEADLINE_MS_DEFAULT + 200);
@@ -239,11 +239,11 @@ UNIT_WITH(test_keeper_latency__a_slow_renewal_may_finish, gateway_set_up, gatewa
     uint64_t until_ns = 0;
     do {
         sleep_ms(50);
-        until_ns = min_u64(tenure_keeper_until_ns(gateway.keeper, NULL, "box"),
+        until_ns = min_u64(tenure_keeper_until_ns(gateway.keeper, nullptr, "box"),
                            tenure_teardown_until_ns(teardown));
     } while (until_ns > tenure_now_ns() && until_ns < renewed_ns);
     atomic_store(&gateway.latency_ms, 0);
-    (void)tenure_teardown_end(teardown, WAIT_MS, NULL);
+    (void)tenure_teardown_end(teardown, WAIT_MS, nullptr);
     tenure_keeper_destroy(gateway.keeper);
     tenure_client_destroy(gateway.client);
     assert_true(until_ns >= renewed_ns);
@@ -252,9 +252,9 @@ UNIT_WITH(test_keeper_latency__a_slow_renewal_may_finish, gateway_set_up, gatewa
 static enum status drop_one(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                             int cancel_fd)
 {
-    bool is_dropped = memmem(bytes.base, bytes.len, "long", 4) != NULL &&
+    bool is_dropped = memmem(bytes.base, bytes.len, "long", 4) != nullptr &&
                       atomic_exchange((atomic_bool *)ctx, false);
-    return is_dropped ? STATUS_OK : io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+    return is_dropped ? STATUS_OK : io_system()->send(nullptr, conn, bytes, deadline_ns, cancel_fd);
 }
 
 /* The long lease's renewal is overdue after 4 s, and could go on for 8 s. */
@@ -265,27 +265,27 @@ UNIT_WITH(test_keeper_latency__an_unanswered_renewal_gives_way_to_a_shorter_leas
     const struct tenure_options options = {.socket = fixture->socket};
     struct tenure_item item = {.key = "long"};
     struct tenure_call call = {.ttl_ms = 12000, .items = &item, .item_count = 1};
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
     atomic_bool drops = false;
     struct io io = *io_system();
     io.ctx = &drops;
     io.send = drop_one;
-    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(client_create_with(&io, &options, &client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     atomic_store(&drops, true);
-    while (atomic_load(&drops) && tenure_keeper_holds(keeper, NULL, "long")) {
+    while (atomic_load(&drops) && tenure_keeper_holds(keeper, nullptr, "long")) {
         sleep_ms(10);
     }
     item.key = "short";
     call.ttl_ms = 7000;
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    outlast(tenure_keeper_until_ns(keeper, NULL, "short"), 10);
-    bool holds = tenure_keeper_holds(keeper, NULL, "short");
+    outlast(tenure_keeper_until_ns(keeper, nullptr, "short"), 10);
+    bool holds = tenure_keeper_holds(keeper, nullptr, "short");
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
     assert_true(holds && !atomic_load(&drops));

@@ -37,15 +37,15 @@ static void *run_request(void *ctx)
                  .items = &item,
                  .item_count = 1},
         .permits = &request->permit,
-        .permit_count = request->permit.key != NULL ? 1 : 0,
+        .permit_count = request->permit.key != nullptr ? 1 : 0,
         .never_reestablish = request->never_reestablish,
     };
-    struct tenure_reply *reply = NULL;
-    enum tenure_error error = tenure_keeper_acquire(request->keeper, &ask, &reply, NULL);
+    struct tenure_reply *reply = nullptr;
+    enum tenure_error error = tenure_keeper_acquire(request->keeper, &ask, &reply, nullptr);
     request->result = error == TENURE_ERROR_NONE ? tenure_outcome_name(reply->outcomes[0].kind)
                                                  : tenure_error_name(error);
     tenure_reply_free(reply);
-    return NULL;
+    return nullptr;
 }
 
 static void expect_acquire(struct fixture *fixture, struct request request, const char *result)
@@ -59,10 +59,11 @@ static struct tenure_description *describe(struct fixture *fixture, const char *
                                            struct tenure_call call)
 {
     const struct tenure_item item = {.key = key};
-    struct tenure_description *description = NULL;
+    struct tenure_description *description = nullptr;
     call.items = &item;
     call.item_count = 1;
-    assert_int_equal(tenure_describe(fixture->other, &call, &description, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_describe(fixture->other, &call, &description, nullptr),
+                     TENURE_ERROR_NONE);
     return description;
 }
 
@@ -96,8 +97,8 @@ UNIT_WITH(test_keeper_permits__are_counted_again_after_a_loss_whatever_the_limit
         fixture, (struct request){.key = "once", .permit = slots(10, 0), .never_reestablish = true},
         "GRANTED");
     assert_true(shows(fixture, "slots", 16, 0));
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_purge(fixture->other, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_purge(fixture->other, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     struct told told;
     do {
@@ -137,7 +138,7 @@ UNIT_WITH(test_keeper_permits__waiters_delay_no_renewal_and_leave_no_ticket,
         requests[i] = (struct request){
             .keeper = fixture->keeper, .permit = slots(1, 1), .cancel_fd = cancel_fd};
         (void)snprintf(requests[i].key, sizeof requests[i].key, "waiter-%u", i);
-        assert_int_equal(pthread_create(&threads[i], NULL, run_request, &requests[i]), 0);
+        assert_int_equal(pthread_create(&threads[i], nullptr, run_request, &requests[i]), 0);
         await_state(fixture, "slots", 1, i + 1);
     }
     sleep_ms(TTL_MS + 100);
@@ -147,18 +148,18 @@ UNIT_WITH(test_keeper_permits__waiters_delay_no_renewal_and_leave_no_ticket,
     char after[256];
     for (struct tenure_call call = {.limit = 8}; seen < WAITERS; call.after = after) {
         struct tenure_description *page = describe(fixture, "slots", call);
-        assert_int_equal(page->holder_count, call.after == NULL ? 1 : 0);
+        assert_int_equal(page->holder_count, call.after == nullptr ? 1 : 0);
         for (size_t i = 0; i < page->waiter_count; i++) {
             assert_string_equal(page->waiters[i].key, requests[seen++].key);
         }
-        assert_true((page->resume != NULL) == (seen < WAITERS));
-        (void)snprintf(after, sizeof after, "%s", page->resume != NULL ? page->resume : "");
+        assert_true((page->resume != nullptr) == (seen < WAITERS));
+        (void)snprintf(after, sizeof after, "%s", page->resume != nullptr ? page->resume : "");
         tenure_reply_free(&page->reply);
     }
 
     assert_int_equal(eventfd_write(cancel_fd, 1), 0);
     for (unsigned i = 0; i < WAITERS; i++) {
-        assert_int_equal(pthread_join(threads[i], NULL), 0);
+        assert_int_equal(pthread_join(threads[i], nullptr), 0);
         assert_string_equal(requests[i].result, "UNKNOWN");
     }
     await_state(fixture, "slots", 1, 0);

@@ -14,9 +14,9 @@ static const struct tenure_call box_call = {.ttl_ms = WAIT_MS, .items = &box, .i
 
 static enum tenure_outcome_kind release(struct tenure_keeper *keeper, struct tenure_item item)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call call = {.items = &item, .item_count = 1};
-    assert_int_equal(tenure_keeper_release(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_release(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     enum tenure_outcome_kind kind = reply->outcomes[0].kind;
     tenure_reply_free(reply);
     return kind;
@@ -25,16 +25,16 @@ static enum tenure_outcome_kind release(struct tenure_keeper *keeper, struct ten
 UNIT_WITH(test_keeper_release__leaves_the_marker_of_a_teardown, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
     (void)claim(fixture, "box");
-    assert_int_equal(tenure_teardown_begin(fixture->client, &box_call, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(fixture->client, &box_call, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     enum tenure_outcome_kind first = release(fixture->keeper, box);
     enum tenure_outcome_kind second = release(fixture->keeper, box); /* it has no token any more */
     enum tenure_outcome_kind peer = claimed_by_other(fixture, "box");
-    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(peer, TENURE_OUTCOME_HELD);
     assert_int_equal(first, TENURE_OUTCOME_NOT_OWNER);
     assert_int_equal(second, TENURE_OUTCOME_NOT_OWNER);
@@ -45,9 +45,10 @@ UNIT_WITH(test_keeper_release__leaves_the_lease_of_another_keeper,
           gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_keeper *second = NULL;
+    struct tenure_keeper *second = nullptr;
     (void)claim(fixture, "box");
-    assert_int_equal(tenure_keeper_create(fixture->client, NULL, &second, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(fixture->client, nullptr, &second, nullptr),
+                     TENURE_ERROR_NONE);
     enum tenure_outcome_kind kind = release(second, box);
     tenure_keeper_destroy(second);
     assert_int_equal(kind, TENURE_OUTCOME_NOT_OWNER);
@@ -59,14 +60,14 @@ UNIT_WITH(test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept,
           gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item old = {
         .key = "box", .has_if_token = true, .if_token = claim(fixture, "box")};
     const struct tenure_call call = {.deadline_ms = 20, .items = &old, .item_count = 1};
     (void)claim(fixture, "box");
     assert_int_equal(kill(fixture->node, SIGSTOP), 0);
     sleep_ms(20); /* until it has stopped */
-    assert_int_not_equal(tenure_keeper_release(fixture->keeper, &call, &reply, NULL),
+    assert_int_not_equal(tenure_keeper_release(fixture->keeper, &call, &reply, nullptr),
                          TENURE_ERROR_NONE);
     assert_int_equal(kill(fixture->node, SIGCONT), 0);
     sleep_ms(TTL_MS + TTL_MS / 5);
@@ -77,11 +78,11 @@ UNIT_WITH(test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept,
 UNIT_WITH(test_keeper_release__that_is_invalid_lets_nothing_go, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item items[] = {box, {.key = "line\nbreak"}};
     const struct tenure_call call = {.items = items, .item_count = 2};
     (void)claim(fixture, "box");
-    assert_int_equal(tenure_keeper_release(fixture->keeper, &call, &reply, NULL),
+    assert_int_equal(tenure_keeper_release(fixture->keeper, &call, &reply, nullptr),
                      TENURE_ERROR_INVALID);
     assert_true(holds(fixture, "box"));
 }
@@ -102,14 +103,14 @@ UNIT(test_keeper_release__follows_a_grant_that_it_has_not_heard_of)
         {.reply = {.outcomes = &outcomes[2], .outcome_count = 1}}};
     struct fake_node *node = fake_node_start(steps, 5);
     const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, NULL), TENURE_ERROR_UNKNOWN);
+    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, nullptr), TENURE_ERROR_UNKNOWN);
     for (unsigned waited_ms = 0; fake_node_seen(node).requests < 3; waited_ms++) {
         assert_true(waited_ms < WAIT_MS);
         sleep_ms(1);
@@ -131,19 +132,19 @@ static enum tenure_outcome_kind release_at(const struct fake_step *steps, unsign
     struct fake_node *node = fake_node_start(script, count + 1);
     const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
     const struct tenure_call call = {.items = &box, .item_count = 1};
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &box_call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    reply = NULL;
-    enum tenure_error error = tenure_keeper_release(keeper, &call, &reply, NULL);
-    assert_int_equal(error, reply != NULL ? TENURE_ERROR_NONE : TENURE_ERROR_UNKNOWN);
+    reply = nullptr;
+    enum tenure_error error = tenure_keeper_release(keeper, &call, &reply, nullptr);
+    assert_int_equal(error, reply != nullptr ? TENURE_ERROR_NONE : TENURE_ERROR_UNKNOWN);
     enum tenure_outcome_kind kind = reply ? reply->outcomes[0].kind : TENURE_OUTCOME_UNKNOWN;
     tenure_reply_free(reply);
-    assert_false(tenure_keeper_holds(keeper, NULL, "box"));
+    assert_false(tenure_keeper_holds(keeper, nullptr, "box"));
     assert_int_equal(fake_node_seen(node).requests, count + 1);
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
@@ -175,24 +176,24 @@ UNIT(test_keeper_release__that_is_repeated_leaves_a_later_lease_of_our_owner)
 
 static void *wait_for_the_box(void *ctx)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_call call = box_call;
     call.wait_ms = 300;
-    (void)tenure_keeper_claim(ctx, &call, &reply, NULL);
+    (void)tenure_keeper_claim(ctx, &call, &reply, nullptr);
     tenure_reply_free(reply);
-    return NULL;
+    return nullptr;
 }
 
 UNIT_WITH(test_keeper_release__is_not_blocked_by_a_cancelled_thread,
           gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     pthread_t thread;
-    assert_int_equal(tenure_claim(fixture->other, &box_call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_claim(fixture->other, &box_call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    assert_int_equal(pthread_create(&thread, NULL, wait_for_the_box, fixture->keeper), 0);
+    assert_int_equal(pthread_create(&thread, nullptr, wait_for_the_box, fixture->keeper), 0);
     assert_int_equal(pthread_cancel(thread), 0);
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(pthread_join(thread, nullptr), 0);
     assert_int_equal(release(fixture->keeper, box), TENURE_OUTCOME_NOT_OWNER);
 }

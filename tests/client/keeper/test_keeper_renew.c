@@ -20,7 +20,7 @@ static void *want_the_lock(void *ctx)
     keeper_lock(ctx);
     had_the_lock = true;
     keeper_unlock(ctx);
-    return NULL;
+    return nullptr;
 }
 
 UNIT(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices)
@@ -30,7 +30,7 @@ UNIT(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices)
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
     pthread_t waiter;
     keeper_lock(&keeper);
-    assert_int_equal(pthread_create(&waiter, NULL, want_the_lock, &keeper), 0);
+    assert_int_equal(pthread_create(&waiter, nullptr, want_the_lock, &keeper), 0);
     while (pthread_mutex_trylock(&keeper.gate) == 0) { /* until he waits */
         (void)pthread_mutex_unlock(&keeper.gate);
         sleep_ms(1);
@@ -38,7 +38,7 @@ UNIT(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices)
     keeper_yield(&keeper);
     bool had = had_the_lock;
     keeper_unlock(&keeper);
-    assert_int_equal(pthread_join(waiter, NULL), 0);
+    assert_int_equal(pthread_join(waiter, nullptr), 0);
     assert_true(had);
 }
 
@@ -62,7 +62,7 @@ static void *ask_in_a_loop(void *ctx)
         over = crowd->over;
         keeper_unlock(&crowd->keeper);
     }
-    return NULL;
+    return nullptr;
 }
 
 UNIT(test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once)
@@ -72,7 +72,7 @@ UNIT(test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once)
                                      .lock = PTHREAD_MUTEX_INITIALIZER}};
     pthread_t askers[ASKERS];
     for (unsigned i = 0; i < ASKERS; i++) {
-        assert_int_equal(pthread_create(&askers[i], NULL, ask_in_a_loop, &crowd), 0);
+        assert_int_equal(pthread_create(&askers[i], nullptr, ask_in_a_loop, &crowd), 0);
     }
     uint64_t passed_max = 0;
     for (unsigned turn = 0; turn < TURNS;) {
@@ -85,15 +85,15 @@ UNIT(test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once)
         keeper_unlock(&crowd.keeper);
     }
     for (unsigned i = 0; i < ASKERS; i++) {
-        assert_int_equal(pthread_join(askers[i], NULL), 0);
+        assert_int_equal(pthread_join(askers[i], nullptr), 0);
     }
     assert_in_range(passed_max, 0, ASKERS);
 }
 
 static uint64_t count_leases(struct tenure_client *client)
 {
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_count(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_count(client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     uint64_t count = reply->count;
     tenure_reply_free(reply);
     return count;
@@ -110,19 +110,20 @@ UNIT_WITH(test_keeper_renew__each_lease_comes_back_with_its_own_metadata,
         (void)snprintf(keys[i], sizeof keys[i], "%u-box", i);
         names[i].key = keys[i];
         items[i] = (struct tenure_item){.key = keys[i],
-                                        .meta = i % 5 != 0 ? keys[i] : NULL,
+                                        .meta = i % 5 != 0 ? keys[i] : nullptr,
                                         .meta_len = i % 5,
-                                        .identity = i % 3 != 0 ? keys[i] + 1 : NULL,
+                                        .identity = i % 3 != 0 ? keys[i] + 1 : nullptr,
                                         .identity_len = i % 3};
     }
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
     struct tenure_call call = {.ttl_ms = WAIT_MS, .items = items, .item_count = LEASES};
-    assert_int_equal(tenure_keeper_create(fixture->other, NULL, &keeper, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(fixture->other, nullptr, &keeper, nullptr),
+                     TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     keeper_lock(keeper); /* so that all are gone when it asks */
-    assert_int_equal(tenure_purge(fixture->client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_purge(fixture->client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     lease_set_suspect_all(&keeper->lease_set, tenure_now_ns());
     keeper_unlock(keeper);
@@ -133,7 +134,7 @@ UNIT_WITH(test_keeper_renew__each_lease_comes_back_with_its_own_metadata,
     }
     tenure_keeper_destroy(keeper);
     call = (struct tenure_call){.items = names, .item_count = LEASES};
-    assert_int_equal(tenure_owner(fixture->client, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_owner(fixture->client, &call, &reply, nullptr), TENURE_ERROR_NONE);
     for (unsigned i = 0; i < LEASES; i++) {
         const struct tenure_lease *lease = &reply->leases[i];
         assert_non_null(lease->key);
@@ -149,12 +150,12 @@ UNIT_WITH(test_keeper_renew__each_lease_comes_back_with_its_own_metadata,
 static enum status send_renewals_late(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                                       int cancel_fd)
 {
-    if (memmem(bytes.base, bytes.len, "renew", 5) != NULL) {
+    if (memmem(bytes.base, bytes.len, "renew", 5) != nullptr) {
         atomic_store((atomic_bool *)ctx, true);
         sleep_ms(TTL_MS / 5);
         atomic_store((atomic_bool *)ctx, false);
     }
-    return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+    return io_system()->send(nullptr, conn, bytes, deadline_ns, cancel_fd);
 }
 
 UNIT_WITH(test_keeper_renew__nothing_is_sent_after_a_release_D12, gateway_set_up, gateway_tear_down)
@@ -164,21 +165,21 @@ UNIT_WITH(test_keeper_renew__nothing_is_sent_after_a_release_D12, gateway_set_up
     struct io io = *io_system();
     io.ctx = &unsent;
     io.send = send_renewals_late;
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_options options = {.socket = fixture->socket, .deadline_ms = WAIT_MS};
-    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(client_create_with(&io, &options, &client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
     const struct tenure_item item = {.key = "box"};
     struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     while (!atomic_load(&unsent)) {
         sleep_ms(1);
     }
     call.ttl_ms = 0;
-    assert_int_equal(tenure_keeper_release(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_release(keeper, &call, &reply, nullptr), TENURE_ERROR_NONE);
     bool sent_after = atomic_load(&unsent);
     tenure_reply_free(reply);
     tenure_keeper_destroy(keeper);

@@ -16,18 +16,18 @@ static const struct tenure_call teardown_call = {.ttl_ms = TTL_MS};
 
 static struct tenure_reservation *reserve(struct fixture *fixture, const char *key)
 {
-    return tenure_keeper_reserve(fixture->keeper, NULL, key, NULL, NULL);
+    return tenure_keeper_reserve(fixture->keeper, nullptr, key, nullptr, nullptr);
 }
 
 static bool reusable(struct fixture *fixture, const char *key)
 {
-    return tenure_keeper_reusable(fixture->keeper, NULL, key);
+    return tenure_keeper_reusable(fixture->keeper, nullptr, key);
 }
 
 static struct tenure_reply *claim_many(struct fixture *fixture, const char *const *keys,
                                        size_t count, const struct tenure_call *how)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_item items[8] = {{0}};
     struct tenure_call call = *how;
     assert_true(count <= 8);
@@ -37,7 +37,8 @@ static struct tenure_reply *claim_many(struct fixture *fixture, const char *cons
     call.ttl_ms = TTL_MS;
     call.items = items;
     call.item_count = count;
-    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, nullptr),
+                     TENURE_ERROR_NONE);
     assert_int_equal(reply->outcome_count, count);
     for (size_t i = 0; i < count; i++) {
         assert_string_equal(reply->outcomes[i].key, keys[i]);
@@ -116,10 +117,10 @@ UNIT_WITH(test_reserve__what_is_in_use_stays_free, gateway_set_up, gateway_tear_
 {
     struct fixture *fixture = *state;
     unsigned asked = 0;
-    assert_null(tenure_keeper_reserve(fixture->keeper, NULL, "box", say_no, &asked));
+    assert_null(tenure_keeper_reserve(fixture->keeper, nullptr, "box", say_no, &asked));
     assert_int_equal(asked, 1);
     (void)claim(fixture, "box");
-    assert_null(tenure_keeper_reserve(fixture->keeper, NULL, "box", say_no, &asked));
+    assert_null(tenure_keeper_reserve(fixture->keeper, nullptr, "box", say_no, &asked));
     assert_int_equal(asked, 2);
     assert_true(reusable(fixture, "box"));
 }
@@ -127,7 +128,7 @@ UNIT_WITH(test_reserve__what_is_in_use_stays_free, gateway_set_up, gateway_tear_
 static void *claim_box(void *ctx)
 {
     (void)claim(ctx, "box");
-    return NULL;
+    return nullptr;
 }
 
 /* The node stands still, and the acquire with it: then nobody is asked whether it is idle. */
@@ -136,22 +137,22 @@ UNIT_WITH(test_reserve__what_is_being_acquired_is_left_alone, gateway_set_up, ga
     struct fixture *fixture = *state;
     pthread_t thread;
     assert_int_equal(kill(fixture->node, SIGSTOP), 0);
-    assert_int_equal(pthread_create(&thread, NULL, claim_box, fixture), 0);
+    assert_int_equal(pthread_create(&thread, nullptr, claim_box, fixture), 0);
     unsigned asked = 0;
     for (unsigned before = UINT_MAX; asked != before; sleep_ms(1)) { /* until it has begun */
         before = asked;
-        assert_null(tenure_keeper_reserve(fixture->keeper, NULL, "box", say_no, &asked));
+        assert_null(tenure_keeper_reserve(fixture->keeper, nullptr, "box", say_no, &asked));
     }
     assert_int_equal(kill(fixture->node, SIGCONT), 0);
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(pthread_join(thread, nullptr), 0);
     assert_true(holds(fixture, "box"));
 }
 
 UNIT_WITH(test_reserve__its_teardown_keeps_everybody_out, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     (void)claim(fixture, "box");
     expect_event(fixture, TENURE_EVENT_SAFE, "box");
     struct tenure_reservation *reservation = reserve(fixture, "box");
@@ -159,7 +160,7 @@ UNIT_WITH(test_reserve__its_teardown_keeps_everybody_out, gateway_set_up, gatewa
     assert_true(holds(fixture, "box"));
     assert_false(reusable(fixture, "box"));
     assert_int_equal(
-        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, NULL),
+        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, nullptr),
         TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_non_null(teardown);
@@ -170,7 +171,7 @@ UNIT_WITH(test_reserve__its_teardown_keeps_everybody_out, gateway_set_up, gatewa
         assert_null(reserve(fixture, "box"));
         sleep_ms(TTL_MS / 5);
     }
-    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(fixture->told_count, 1); /* what one tears down oneself is not lost */
     (void)claim(fixture, "box");
 }
@@ -180,8 +181,8 @@ UNIT_WITH(test_reserve__its_teardown_keeps_everybody_out, gateway_set_up, gatewa
 UNIT_WITH(test_reserve__a_refused_teardown_leaves_it_reserved, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     struct tenure_failure failure;
     const struct tenure_item item = {.key = "other"};
     const struct tenure_call strange = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
@@ -192,7 +193,7 @@ UNIT_WITH(test_reserve__a_refused_teardown_leaves_it_reserved, gateway_set_up, g
         TENURE_ERROR_INVALID);
     assert_string_equal(failure.field, "keys");
     assert_int_equal(
-        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, NULL),
+        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, nullptr),
         TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_HELD);
     tenure_reply_free(reply);
@@ -207,14 +208,14 @@ UNIT_WITH(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost,
           gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     (void)claim(fixture, "box");
     expect_event(fixture, TENURE_EVENT_SAFE, "box");
     struct tenure_reservation *reservation = reserve(fixture, "box");
     take_away(fixture, "box");
     assert_int_equal(
-        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, NULL),
+        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, nullptr),
         TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_HELD);
     tenure_reply_free(reply);
@@ -228,8 +229,8 @@ UNIT_WITH(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost,
 UNIT(test_reserve__a_teardown_that_may_have_begun_shortens_belief)
 {
     struct fixture fixture = {0};
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     struct keyed_outcome granted = {
         .outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 5, .expiry_ms = 1000 + TTL_MS},
         .position = {.index = 1, .place = 1},
@@ -242,11 +243,11 @@ UNIT(test_reserve__a_teardown_that_may_have_begun_shortens_belief)
     struct fake_node *node = fake_node_start(steps, 2);
     (void)snprintf(fixture.socket, sizeof fixture.socket, "%s", fake_node_path(node));
     fixture.client = gateway_connect(&fixture, "me");
-    assert_int_equal(tenure_keeper_create(fixture.client, NULL, &fixture.keeper, NULL),
+    assert_int_equal(tenure_keeper_create(fixture.client, nullptr, &fixture.keeper, nullptr),
                      TENURE_ERROR_NONE);
     (void)claim(&fixture, "box");
     struct tenure_reservation *reservation = reserve(&fixture, "box");
-    assert_int_equal(tenure_reservation_promote(&reservation, &brief, &teardown, &reply, NULL),
+    assert_int_equal(tenure_reservation_promote(&reservation, &brief, &teardown, &reply, nullptr),
                      TENURE_ERROR_UNKNOWN);
     assert_false(holds(&fixture, "box"));
     tenure_reservation_end(reservation);
@@ -260,8 +261,8 @@ UNIT(test_reserve__a_teardown_that_may_have_begun_shortens_belief)
 static void expect_unknown_teardown(const struct fake_step *then, size_t count)
 {
     struct fixture fixture = {0};
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     struct tenure_failure failure;
     struct keyed_outcome granted = {
         .outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 5, .expiry_ms = 1000 + WAIT_MS},
@@ -278,9 +279,9 @@ static void expect_unknown_teardown(const struct fake_step *then, size_t count)
     struct fake_node *node = fake_node_start(steps, 2 + count);
     (void)snprintf(fixture.socket, sizeof fixture.socket, "%s", fake_node_path(node));
     fixture.client = gateway_connect(&fixture, "me");
-    assert_int_equal(tenure_keeper_create(fixture.client, NULL, &fixture.keeper, NULL),
+    assert_int_equal(tenure_keeper_create(fixture.client, nullptr, &fixture.keeper, nullptr),
                      TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_claim(fixture.keeper, &lasting, &reply, NULL),
+    assert_int_equal(tenure_keeper_claim(fixture.keeper, &lasting, &reply, nullptr),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     struct tenure_reservation *reservation = reserve(&fixture, "box");
@@ -324,12 +325,12 @@ UNIT(test_reserve__a_failed_wait_does_not_rule_out_an_unknown_teardown)
 static void *release_box(void *ctx)
 {
     struct fixture *fixture = ctx;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
-    (void)tenure_keeper_release(fixture->keeper, &call, &reply, NULL);
+    (void)tenure_keeper_release(fixture->keeper, &call, &reply, nullptr);
     tenure_reply_free(reply);
-    return NULL;
+    return nullptr;
 }
 
 /* Behind a release of the key, to which the node says nothing. */
@@ -337,32 +338,32 @@ UNIT_WITH(test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline,
           gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     const struct tenure_call brief = {.ttl_ms = TTL_MS, .deadline_ms = 100};
     pthread_t releaser;
     (void)claim(fixture, "box");
     assert_int_equal(kill(fixture->node, SIGSTOP), 0);
-    assert_int_equal(pthread_create(&releaser, NULL, release_box, fixture), 0);
+    assert_int_equal(pthread_create(&releaser, nullptr, release_box, fixture), 0);
     while (holds(fixture, "box")) {
         sleep_ms(1); /* until it has begun */
     }
     struct tenure_reservation *reservation = reserve(fixture, "box");
     uint64_t began_ns = tenure_now_ns();
-    assert_int_equal(tenure_reservation_promote(&reservation, &brief, &teardown, &reply, NULL),
+    assert_int_equal(tenure_reservation_promote(&reservation, &brief, &teardown, &reply, nullptr),
                      TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() < began_ns + WAIT_MS / 2 * NS_PER_MS);
     assert_int_equal(kill(fixture->node, SIGCONT), 0);
-    assert_int_equal(pthread_join(releaser, NULL), 0);
+    assert_int_equal(pthread_join(releaser, nullptr), 0);
     tenure_reservation_end(reservation);
 }
 
 static void expect_release(struct fixture *fixture, const struct tenure_item *items, size_t count,
                            const enum tenure_outcome_kind *kinds)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call call = {.items = items, .item_count = count};
-    assert_int_equal(tenure_keeper_release(fixture->keeper, &call, &reply, NULL),
+    assert_int_equal(tenure_keeper_release(fixture->keeper, &call, &reply, nullptr),
                      TENURE_ERROR_NONE);
     assert_int_equal(reply->outcome_count, count);
     expect_outcomes(reply, kinds);
@@ -372,8 +373,8 @@ static void expect_release(struct fixture *fixture, const struct tenure_item *it
 UNIT_WITH(test_reserve__a_release_of_ours_leaves_the_marker, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     struct tenure_item items[] = {{.key = "a"}, {.key = "box"}, {.key = "b"}};
     static const enum tenure_outcome_kind kinds[] = {
         TENURE_OUTCOME_RELEASED, TENURE_OUTCOME_NOT_OWNER, TENURE_OUTCOME_RELEASED};
@@ -382,7 +383,7 @@ UNIT_WITH(test_reserve__a_release_of_ours_leaves_the_marker, gateway_set_up, gat
     }
     struct tenure_reservation *reservation = reserve(fixture, "box");
     assert_int_equal(
-        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, NULL),
+        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, nullptr),
         TENURE_ERROR_NONE);
     uint64_t token = reply->outcomes[0].token;
     tenure_reply_free(reply);
@@ -392,7 +393,7 @@ UNIT_WITH(test_reserve__a_release_of_ours_leaves_the_marker, gateway_set_up, gat
     items[1].has_if_token = true; /* who names the marker means it */
     items[1].if_token = token;
     expect_release(fixture, &items[1], 1, &kinds[0]);
-    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
     (void)claim(fixture, "box");
     items[1].has_if_token = false;
     expect_release(fixture, &items[1], 1, &kinds[0]);
@@ -414,11 +415,12 @@ struct books {
 
 static bool is_granted(struct fixture *fixture)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "box"};
     const struct tenure_call call = {.ttl_ms = 10 * TTL_MS, .items = &item, .item_count = 1};
-    bool granted = tenure_keeper_claim(fixture->keeper, &call, &reply, NULL) == TENURE_ERROR_NONE &&
-                   reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
+    bool granted =
+        tenure_keeper_claim(fixture->keeper, &call, &reply, nullptr) == TENURE_ERROR_NONE &&
+        reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
     tenure_reply_free(reply);
     return granted;
 }
@@ -440,7 +442,7 @@ static void *use(void *ctx)
         sleep_ms(1);
     }
     (void)atomic_fetch_sub(&books->working, 1);
-    return NULL;
+    return nullptr;
 }
 
 static bool nobody_uses_it(void *ctx)
@@ -451,23 +453,23 @@ static bool nobody_uses_it(void *ctx)
 /* Returns whether there was something to reap. */
 static bool reap(struct books *books)
 {
-    struct tenure_reply *reply = NULL;
-    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = nullptr;
+    struct tenure_teardown *teardown = nullptr;
     struct tenure_reservation *reservation =
-        tenure_keeper_reserve(books->fixture->keeper, NULL, "box", nobody_uses_it, books);
-    if (reservation == NULL) {
+        tenure_keeper_reserve(books->fixture->keeper, nullptr, "box", nobody_uses_it, books);
+    if (reservation == nullptr) {
         return false;
     }
     sleep_ms(1); /* time enough for a user to come */
     assert_int_equal(
-        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, NULL),
+        tenure_reservation_promote(&reservation, &teardown_call, &teardown, &reply, nullptr),
         TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_non_null(teardown);
     (void)atomic_fetch_add(&books->stops, 1);
     sleep_ms(1);
     (void)atomic_fetch_add(&books->stops, 1);
-    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
     return true;
 }
 
@@ -477,14 +479,14 @@ UNIT_WITH(test_reserve__nobody_is_handed_what_is_being_stopped, gateway_set_up, 
     pthread_t threads[2];
     unsigned reaped = 0;
     for (unsigned i = 0; i < 2; i++) {
-        assert_int_equal(pthread_create(&threads[i], NULL, use, &books), 0);
+        assert_int_equal(pthread_create(&threads[i], nullptr, use, &books), 0);
     }
     while (atomic_load(&books.working) > 0) {
         reaped += reap(&books);
         sleep_ms(1);
     }
     for (unsigned i = 0; i < 2; i++) {
-        assert_int_equal(pthread_join(threads[i], NULL), 0);
+        assert_int_equal(pthread_join(threads[i], nullptr), 0);
     }
     reaped += reap(&books); /* now it is idle in any case */
     assert_true(reaped > 0 && atomic_load(&books.served) > 0);

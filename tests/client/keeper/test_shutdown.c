@@ -45,7 +45,7 @@ UNIT_WITH(test_shutdown__leases_are_released, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     const struct tenure_shutdown how = {0};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = "elsewhere"};
     const struct tenure_call call = {
         .ns = "another", .ttl_ms = TTL_MS, .items = &item, .item_count = 1};
@@ -53,14 +53,15 @@ UNIT_WITH(test_shutdown__leases_are_released, gateway_set_up, gateway_tear_down)
     (void)claim(fixture, "b");
     (void)claim(fixture, "lost");
     take_away(fixture, "lost");
-    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(fixture->keeper, &call, &reply, nullptr),
+                     TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(shut_down(fixture, &how), 0);
     expect_freed(fixture);
     assert_int_equal(claimed_by_other(fixture, "a"), TENURE_OUTCOME_GRANTED);
     assert_int_equal(claimed_by_other(fixture, "b"), TENURE_OUTCOME_GRANTED);
     released_by_other(fixture, "lost"); /* which was not ours to release */
-    assert_int_equal(tenure_claim(fixture->other, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_claim(fixture->other, &call, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_GRANTED);
     tenure_reply_free(reply);
 }
@@ -117,14 +118,14 @@ static void stand_in(void *ctx, const char *ns, const char *key, uint64_t deadli
     struct tenure_client *twin = gateway_connect(fixture, tenure_client_owner(fixture->client));
     const struct tenure_item item = {.key = "b"};
     const struct tenure_call call = {.ttl_ms = WAIT_MS, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     (void)ns;
     (void)key;
     (void)deadline_ns;
     stops->count++;
     take_away(fixture, "b");
     released_by_other(fixture, "b");
-    assert_int_equal(tenure_claim(twin, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_claim(twin, &call, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->outcomes[0].kind, TENURE_OUTCOME_GRANTED);
     tenure_reply_free(reply);
     tenure_client_destroy(twin);
@@ -157,7 +158,7 @@ UNIT_WITH(test_shutdown__a_silent_node_costs_the_deadline_and_no_more,
     assert_int_equal(shut_down(fixture, &how), 1);
     assert_true(tenure_now_ns() - began_ns < 200000000u + SLACK_NS);
     assert_int_equal(kill(fixture->node, SIGCONT), 0);
-    if (fixture->client != NULL) {
+    if (fixture->client != nullptr) {
         how.deadline_ms = WAIT_MS;
         (void)shut_down(fixture, &how);
     }
@@ -168,7 +169,7 @@ UNIT_WITH(test_shutdown__without_a_keeper_the_client_ends, gateway_set_up, gatew
 {
     struct fixture *fixture = *state;
     const struct tenure_shutdown how = {0};
-    assert_int_equal(tenure_client_shutdown(&fixture->other, NULL, &how), 0);
+    assert_int_equal(tenure_client_shutdown(&fixture->other, nullptr, &how), 0);
     assert_null(fixture->other);
 }
 
@@ -196,17 +197,18 @@ UNIT_WITH(test_shutdown__works_from_a_listener_C8, gateway_set_up, gateway_tear_
 {
     struct quitter quitter = {.client = gateway_connect(*state, "gateway-c")};
     const struct tenure_keeper_options options = {.on_event = on_event_quit, .ctx = &quitter};
-    assert_int_equal(tenure_keeper_create(quitter.client, &options, &quitter.keeper, NULL),
+    assert_int_equal(tenure_keeper_create(quitter.client, &options, &quitter.keeper, nullptr),
                      TENURE_ERROR_NONE);
     const struct tenure_item items[] = {{.key = "box"}, {.key = "never-told"}};
     const struct tenure_call call = {.ttl_ms = 3 * WAIT_MS, .items = items, .item_count = 2};
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_keeper_claim(quitter.keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_keeper_claim(quitter.keeper, &call, &reply, nullptr),
+                     TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     atomic_store(&quitter.may, true);
     while (atomic_load(&quitter.thread) == 0 || tgkill(getpid(), quitter.thread, 0) == 0) {
         sleep_ms(1); /* until that thread is gone, too */
     }
-    assert_true(quitter.left == 0 && quitter.keeper == NULL && quitter.client == NULL);
+    assert_true(quitter.left == 0 && quitter.keeper == nullptr && quitter.client == nullptr);
     assert_int_equal(claimed_by_other(*state, "box"), TENURE_OUTCOME_GRANTED);
 }

@@ -39,11 +39,11 @@ struct bed {
 static struct bed start(const struct fake_step *steps, size_t count, uint64_t ttl_ms)
 {
     struct bed bed = {.node = fake_node_start(steps, count)};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_options options = {.socket = fake_node_path(bed.node), .owner = "me"};
     const struct tenure_call call = {.ttl_ms = ttl_ms, .items = &item, .item_count = 1};
-    assert_int_equal(tenure_client_create(&options, &bed.client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_teardown_begin(bed.client, &call, &bed.teardown, &reply, NULL),
+    assert_int_equal(tenure_client_create(&options, &bed.client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_begin(bed.client, &call, &bed.teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     assert_non_null(bed.teardown);
     tenure_reply_free(reply);
@@ -65,7 +65,7 @@ UNIT(test_teardown__a_lost_answer_does_not_leave_the_marker)
         ANSWER(released),
     };
     struct bed bed = START(steps, LONG_MS * 3);
-    assert_int_equal(tenure_teardown_end(bed.teardown, LONG_MS, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(bed.teardown, LONG_MS, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(fake_node_seen(bed.node).requests, 4);
     stop(&bed);
 }
@@ -101,10 +101,10 @@ UNIT(test_teardown__an_unanswered_refresh_comes_again_soon)
     uint64_t began_ns = tenure_now_ns();
     while (fake_node_seen(bed.node).requests < 4) {
         assert_true(tenure_now_ns() - began_ns < ms_to_ns(TTL_MS - TTL_MS / 10));
-        (void)poll(NULL, 0, 5);
+        (void)poll(nullptr, 0, 5);
     }
     assert_true(tenure_teardown_holds(bed.teardown));
-    assert_int_equal(tenure_teardown_end(bed.teardown, LONG_MS, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(bed.teardown, LONG_MS, nullptr), TENURE_ERROR_NONE);
     stop(&bed);
 }
 
@@ -128,9 +128,9 @@ static void on_stop(void *ctx, const char *ns, const char *key, uint64_t deadlin
 
 static enum tenure_error acquire(struct gateway *gateway)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call call = {.ttl_ms = LONG_MS * 3, .items = &item, .item_count = 1};
-    enum tenure_error error = tenure_keeper_claim(gateway->keeper, &call, &reply, NULL);
+    enum tenure_error error = tenure_keeper_claim(gateway->keeper, &call, &reply, nullptr);
     tenure_reply_free(reply);
     return error;
 }
@@ -140,8 +140,8 @@ static struct gateway open_gateway(const struct fake_step *steps, size_t count)
 {
     struct gateway gateway = {.node = fake_node_start(steps, count)};
     const struct tenure_options options = {.socket = fake_node_path(gateway.node), .owner = "me"};
-    assert_int_equal(tenure_client_create(&options, &gateway.client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_keeper_create(gateway.client, NULL, &gateway.keeper, NULL),
+    assert_int_equal(tenure_client_create(&options, &gateway.client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(gateway.client, nullptr, &gateway.keeper, nullptr),
                      TENURE_ERROR_NONE);
     assert_int_equal(acquire(&gateway), TENURE_ERROR_NONE);
     return gateway;
@@ -150,7 +150,7 @@ static struct gateway open_gateway(const struct fake_step *steps, size_t count)
 static void end_gateway(struct gateway *gateway, bool stops)
 {
     const struct tenure_shutdown how = {
-        .deadline_ms = LONG_MS, .stop = stops ? on_stop : NULL, .ctx = gateway};
+        .deadline_ms = LONG_MS, .stop = stops ? on_stop : nullptr, .ctx = gateway};
     assert_int_equal(tenure_client_shutdown(&gateway->client, &gateway->keeper, &how), 0);
     assert_int_equal(gateway->stops, stops ? 1 : 0);
     fake_node_stop(gateway->node, false);
@@ -178,7 +178,7 @@ static void acquire_unheard(struct gateway *gateway)
     assert_int_equal(acquire(gateway), TENURE_ERROR_UNKNOWN);
     while (fake_node_seen(gateway->node).requests < 3) {
         assert_true(tenure_now_ns() < end_ns);
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
 }
 

@@ -52,7 +52,7 @@ static struct held_lease held(void)
 static struct outcome refusal(enum outcome_kind kind, const char *owner, uint64_t token)
 {
     struct outcome outcome = {.kind = kind};
-    if (owner != NULL) {
+    if (owner != nullptr) {
         outcome.holder = (struct holder){.owner = slice_text(owner), .token = token};
     }
     return outcome;
@@ -162,8 +162,8 @@ UNIT(test_held_lease__verdicts_end_it_for_good)
 {
     struct outcome verdicts[] = {
         refusal(OUTCOME_KIND_LOST, "peer", 6), refusal(OUTCOME_KIND_HELD, "peer", 6),
-        refusal(OUTCOME_KIND_LAPSED, NULL, 0), refusal(OUTCOME_KIND_STALE, "me", 7),
-        refusal(OUTCOME_KIND_GRACE, NULL, 0),
+        refusal(OUTCOME_KIND_LAPSED, nullptr, 0), refusal(OUTCOME_KIND_STALE, "me", 7),
+        refusal(OUTCOME_KIND_GRACE, nullptr, 0),
     };
     for (size_t i = 0; i < sizeof verdicts / sizeof verdicts[0]; i++) {
         struct held_lease holding = held();

@@ -51,7 +51,7 @@ static unsigned renew(struct lease_set *keeping, uint64_t now_ns, const struct o
     bool reestablish = false;
     unsigned count = gather_due(keeping, now_ns, due, LEASE_SET_BATCH_MAX, &reestablish);
     for (unsigned i = 0; i < count; i++) {
-        if (outcome == NULL) {
+        if (outcome == nullptr) {
             lease_set_not_renewed(keeping, due[i], true, now_ns);
         } else {
             struct held_lease_answer answer = answer_of(due[i]->renewal, now_ns, outcome);
@@ -150,7 +150,7 @@ UNIT(test_lease_set__a_doubt_outlasts_an_acquire)
         } else {
             lease_set_suspect_all(&keeping, S(1));
         }
-        lease_set_acquired(&keeping, kept, &answer, NULL, answer.sent_ns);
+        lease_set_acquired(&keeping, kept, &answer, nullptr, answer.sent_ns);
         expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
         assert_int_equal(renew(&keeping, S(1), &lost), 1);
         expect_final_loss(&keeping, S(1));
@@ -172,7 +172,7 @@ UNIT(test_lease_set__who_waits_for_a_key_does_not_shorten_its_lease)
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &numbers[0]);
     (void)lease_set_acquire(&keeping, &wish, &numbers[1]);
     struct held_lease_answer answer = answer_of(numbers[0], S(20), &granted);
-    lease_set_acquired(&keeping, kept, &answer, NULL, answer.sent_ns);
+    lease_set_acquired(&keeping, kept, &answer, nullptr, answer.sent_ns);
     expect_news(&keeping, S(20), HELD_LEASE_STATE_SAFE);
     assert_true(lease_set_believes(kept, S(31)));
     assert_int_equal(renew(&keeping, S(24), &renewed_5), 1);
@@ -196,12 +196,12 @@ UNIT(test_lease_set__short_leases_work)
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     struct held_lease_answer answer = answer_of(number, now_ns, &granted);
     answer.ttl_ms = TTL;
-    lease_set_acquired(&keeping, kept, &answer, NULL, now_ns);
+    lease_set_acquired(&keeping, kept, &answer, nullptr, now_ns);
     expect_news(&keeping, now_ns, HELD_LEASE_STATE_SAFE);
     unsigned renewals = 0;
     uint64_t sent_ns = now_ns;
     for (; now_ns < S(11); renewals++) {
-        struct lease_set_entry *due = NULL;
+        struct lease_set_entry *due = nullptr;
         bool reestablish = false;
         sent_ns = max_u64(lease_set_due_ns(&keeping), now_ns);
         assert_int_equal(gather_due(&keeping, sent_ns, &due, 1, &reestablish), 1);
@@ -255,15 +255,15 @@ UNIT(test_lease_set__danger_loss_and_return_are_told_once)
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
-    assert_int_equal(renew(&keeping, S(5), NULL), 1);
+    assert_int_equal(renew(&keeping, S(5), nullptr), 1);
     expect_news(&keeping, S(5), HELD_LEASE_STATE_JEOPARDY);
-    assert_int_equal(renew(&keeping, S(9), NULL), 1);
+    assert_int_equal(renew(&keeping, S(9), nullptr), 1);
     struct lease_set_event event;
     assert_false(lease_set_news(&keeping, S(9), &event));
     assert_true(lease_set_news_ns(&keeping) < S(13)); /* one hundredth of the TTL early */
     expect_news(&keeping, S(13), HELD_LEASE_STATE_LOST);
     bool reestablish = true;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     assert_int_equal(gather_due(&keeping, S(13), &due, 1, &reestablish), 1);
     assert_false(reestablish); /* its owner counts it as lost: nobody wants a new one */
     struct held_lease_answer answer = answer_of(due->renewal, S(13), &renewed_5);
@@ -280,7 +280,7 @@ UNIT(test_lease_set__what_the_table_has_lost_is_established_again)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct lease_set keeping;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -307,7 +307,7 @@ UNIT(test_lease_set__what_the_table_has_lost_is_established_again)
 UNIT(test_lease_set__after_its_deadline_nothing_is_established_again)
 {
     struct lease_set keeping;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = true;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -364,7 +364,7 @@ UNIT(test_lease_set__so_it_may_be_where_an_acquire_failed_during_a_renewal)
 {
     const struct outcome stale_9 = stale_of(9);
     struct lease_set keeping;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     uint64_t number = 0;
     bool reestablish = false;
     lease_set_init(&keeping);
@@ -390,7 +390,7 @@ UNIT(test_lease_set__so_it_may_be_where_it_was_established_again_unheard)
     acquire(&keeping, "a", 5, S(1));
     expect_news(&keeping, S(1), HELD_LEASE_STATE_SAFE);
     assert_int_equal(renew(&keeping, S(5), &lapsed), 1);
-    assert_int_equal(renew(&keeping, S(5), NULL), 1);
+    assert_int_equal(renew(&keeping, S(5), nullptr), 1);
     uint64_t due_ns = lease_set_due_ns(&keeping);
     assert_int_equal(renew(&keeping, due_ns, &stale_9), 1);
     expect_news(&keeping, due_ns, HELD_LEASE_STATE_JEOPARDY);
@@ -448,7 +448,7 @@ UNIT(test_lease_set__what_is_dropped_is_not_revived)
 {
     struct lease_set keeping;
     struct lease_set_event event;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -470,7 +470,7 @@ UNIT(test_lease_set__what_is_dropped_is_not_revived)
 UNIT(test_lease_set__a_release_ends_belief_before_it_is_sent)
 {
     struct lease_set keeping;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
@@ -507,7 +507,7 @@ UNIT(test_lease_set__what_it_never_had_is_forgotten)
     lease_set_init(&keeping);
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &number);
     struct held_lease_answer answer = answer_of(number, S(1), &held);
-    lease_set_acquired(&keeping, kept, &answer, NULL, answer.sent_ns);
+    lease_set_acquired(&keeping, kept, &answer, nullptr, answer.sent_ns);
     assert_int_equal(keeping.all.count, 0);
     assert_int_equal(lease_set_due_ns(&keeping), UINT64_MAX);
     assert_int_equal(lease_set_news_ns(&keeping), UINT64_MAX);

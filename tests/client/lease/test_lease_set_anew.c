@@ -38,7 +38,7 @@ static struct lease_set_entry *acquire(struct lease_set *keeping, uint64_t token
 
 static struct lease_set_entry *begin_renewal(struct lease_set *keeping, uint64_t now_ns)
 {
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     assert_int_equal(gather_due(keeping, now_ns, &due, 1, &reestablish), 1);
     return due;
@@ -114,11 +114,11 @@ UNIT(test_lease_set__what_the_old_log_says_is_overtaken)
     }
     renew(&keeping, S(5), &taken, 40);
     const struct held_lease_answer first = answer_of(numbers[0], S(5), &granted, 5001);
-    lease_set_acquired(&keeping, kept, &first, NULL, S(5));
+    lease_set_acquired(&keeping, kept, &first, nullptr, S(5));
     assert_false(lease_set_believes(kept, S(5)));
     (void)acquire(&keeping, 901, S(6), 41, "url");
     const struct held_lease_answer second = answer_of(numbers[1], S(5), &held, 5002);
-    lease_set_acquired(&keeping, kept, &second, NULL, S(6));
+    lease_set_acquired(&keeping, kept, &second, nullptr, S(6));
     assert_true(lease_set_believes(kept, S(6)));
     lease_set_deinit(&keeping);
 }

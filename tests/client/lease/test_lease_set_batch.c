@@ -43,7 +43,7 @@ static void acquire(const char *ns, const char *key, uint64_t ttl_ms, enum outco
     struct held_lease_answer answer = {
         .ttl_ms = ttl_ms, .outcome = &outcome, .position = {.index = index}};
     struct lease_set_entry *kept = lease_set_acquire(&keeping, &wish, &answer.number);
-    lease_set_acquired(&keeping, kept, &answer, NULL, DUE_NS);
+    lease_set_acquired(&keeping, kept, &answer, nullptr, DUE_NS);
 }
 
 UNIT_WITH(test_lease_set_batch__keeps_to_its_namespace_and_ttl, set_up, tear_down)

@@ -48,13 +48,13 @@ static void end_acquire(struct table *table, uint64_t number, uint64_t now_ns,
                         const struct outcome *outcome, uint64_t index)
 {
     const struct held_lease_answer answer = answer_of(number, now_ns, outcome, index);
-    lease_set_acquired(&table->keeping, table->kept, &answer, NULL, now_ns);
+    lease_set_acquired(&table->keeping, table->kept, &answer, nullptr, now_ns);
 }
 
 static void renew(struct table *table, uint64_t now_ns, const struct outcome *outcome,
                   uint64_t index)
 {
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     assert_int_equal(gather_due(&table->keeping, now_ns, &due, 1, &reestablish), 1);
     const struct held_lease_answer answer = answer_of(due->renewal, now_ns, outcome, index);
@@ -139,9 +139,9 @@ static void stand_still(struct table *table, const struct outcome *refusal)
     expect_told(table, S(1), HELD_LEASE_STATE_SAFE, false);
     uint64_t number = begin_acquire_for(table, S(2), 1000);
     assert_false(lease_set_believes(table->kept, S(3)));
-    if (refusal != NULL) {
+    if (refusal != nullptr) {
         const struct held_lease_answer answer = answer_of(number, S(2), refusal, 51);
-        lease_set_acquired(&table->keeping, table->kept, &answer, NULL, S(4));
+        lease_set_acquired(&table->keeping, table->kept, &answer, nullptr, S(4));
     } else {
         lease_set_not_acquired(&table->keeping, table->kept, number, false, S(4));
     }
@@ -153,7 +153,7 @@ static void stand_still(struct table *table, const struct outcome *refusal)
 
 UNIT_WITH(test_lease_set__what_ended_during_an_acquire_is_lost, set_up, tear_down)
 {
-    stand_still(*state, NULL);
+    stand_still(*state, nullptr);
 }
 
 UNIT_WITH(test_lease_set__what_ended_before_a_refusal_is_lost, set_up, tear_down)

@@ -51,12 +51,12 @@ static void acquire(struct race *race)
     race->token = ++race->last_token;
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = race->token};
     const struct held_lease_answer answer = answer_of(race, number, race->now_ns, &granted);
-    lease_set_acquired(&race->keeping, kept, &answer, NULL, race->now_ns);
+    lease_set_acquired(&race->keeping, kept, &answer, nullptr, race->now_ns);
 }
 
 static void send_renewal(struct race *race)
 {
-    if (race->renewed == NULL &&
+    if (race->renewed == nullptr &&
         gather_due(&race->keeping, race->now_ns, &race->renewed, 1, &race->reestablish) == 1) {
         race->sent_ns = race->now_ns;
         race->done = false;
@@ -67,7 +67,7 @@ static void send_renewal(struct race *race)
 /* At the node. */
 static void do_renewal(struct race *race)
 {
-    if (race->renewed == NULL || race->done) {
+    if (race->renewed == nullptr || race->done) {
         return;
     }
     race->done = true;
@@ -91,7 +91,7 @@ static void do_renewal(struct race *race)
 static void answer_renewal(struct race *race)
 {
     struct lease_set_entry *kept = race->renewed;
-    if (kept == NULL) {
+    if (kept == nullptr) {
         return;
     }
     if (race->done && !rng_chance(&race->rng, 200)) {
@@ -101,7 +101,7 @@ static void answer_renewal(struct race *race)
     } else {
         lease_set_not_renewed(&race->keeping, kept, true, race->now_ns);
     }
-    race->renewed = NULL;
+    race->renewed = nullptr;
 }
 
 static void step(struct race *race)
@@ -153,7 +153,7 @@ UNIT(test_lease_set__what_was_released_is_renewed_by_nobody_D12)
         }
         release(&race);
         uint64_t renewals = race.renewals;
-        while (race.renewed != NULL) { /* one may have been under way */
+        while (race.renewed != nullptr) { /* one may have been under way */
             step(&race);
         }
         assert_int_equal(race.renewals, renewals);

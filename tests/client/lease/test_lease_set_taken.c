@@ -38,7 +38,7 @@ static void acquire(struct table *table, uint64_t token, uint64_t index)
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
     table->kept = begin_acquire(table, &number);
     const struct held_lease_answer answer = answer_of(number, &granted, index);
-    lease_set_acquired(&table->keeping, table->kept, &answer, NULL, answer.sent_ns);
+    lease_set_acquired(&table->keeping, table->kept, &answer, nullptr, answer.sent_ns);
 }
 
 /* What is told next; NONE: nothing. */
@@ -88,7 +88,7 @@ UNIT(test_lease_set__who_is_taken_from_asks_nobody)
     static const uint64_t indexes[] = {20, 2};
     for (unsigned i = 0; i < 8; i++) {
         struct table table;
-        struct lease_set_entry *due = NULL;
+        struct lease_set_entry *due = nullptr;
         bool reestablish = false;
         set_up(&table);
         assert_int_equal(gather_due(&table.keeping, S(5), &due, 1, &reestablish), 1);
@@ -149,7 +149,7 @@ UNIT(test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours)
     static const struct outcome stale = {.kind = OUTCOME_KIND_STALE,
                                          .holder = {.token = 7, .state = LEASE_STATE_OWN}};
     struct table table;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     uint64_t number = 0;
     set_up(&table);

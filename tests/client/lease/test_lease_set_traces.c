@@ -75,7 +75,7 @@ __attribute__((format(printf, 2, 3))) static void say(struct player *player, con
 
 static uint64_t number_of(const char *word)
 {
-    return strtoull(word, NULL, 10);
+    return strtoull(word, nullptr, 10);
 }
 
 static struct position position_of(const char *word)
@@ -129,7 +129,7 @@ static struct open_call *find_call(struct player *player, const char *name)
             return &player->calls[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* `name` NULL: it is named after its kind and key. */
@@ -144,7 +144,7 @@ static struct open_call *open_call(struct player *player, enum call_kind kind, c
     struct open_call opened = {.kind = kind,
                                .answer = {.sent_ns = player->now_ns, .owner = slice_text(OWNER)}};
     (void)snprintf(opened.name, sizeof opened.name, "%s%s", prefixes[kind],
-                   name != NULL ? name : key);
+                   name != nullptr ? name : key);
     struct open_call *call = find_call(player, "");
     assert_null(find_call(player, opened.name));
     assert_non_null(call);
@@ -218,7 +218,7 @@ static void send_renewal(struct player *player, const struct lease_set_batch *ba
 {
     struct place place;
     const char *key = place_of_kept(&place, kept)->text;
-    struct open_call *call = open_call(player, CALL_KIND_RENEW, key, NULL);
+    struct open_call *call = open_call(player, CALL_KIND_RENEW, key, nullptr);
     call->kept = kept;
     call->answer.number = kept->renewal;
     call->answer.ttl_ms = batch->ttl_ms;
@@ -246,7 +246,7 @@ static void play_due(struct player *player, const char *const *words, const stru
     }
     while (lease_set_late(&player->keeping, leases, 1) > 0) {
         struct place late;
-        open_call(player, CALL_KIND_LATE, place_of_kept(&late, leases[0])->text, NULL)->kept =
+        open_call(player, CALL_KIND_LATE, place_of_kept(&late, leases[0])->text, nullptr)->kept =
             leases[0];
         say(player, "late %s %" PRIu64, late.text, leases[0]->leftover);
     }
@@ -270,7 +270,7 @@ static void play_release(struct player *player, const char *const *words, const 
         say(player, "wait");
         return;
     }
-    struct open_call *call = open_call(player, CALL_KIND_RELEASE, place->text, NULL);
+    struct open_call *call = open_call(player, CALL_KIND_RELEASE, place->text, nullptr);
     call->release = (struct release){.ns = call->place.ns,
                                      .key = call->place.key,
                                      .named = words[1][0] != '\0',
@@ -296,7 +296,7 @@ static void play_holds(struct player *player, const char *const *words, const st
 {
     (void)words;
     const struct lease_set_entry *kept = lease_set_find(&player->keeping, place->ns, place->key);
-    if (kept != NULL && lease_set_believes(kept, player->now_ns)) {
+    if (kept != nullptr && lease_set_believes(kept, player->now_ns)) {
         say(player, "until %" PRIu64, ns_to_ms_floor(held_lease_until_ns(&kept->lease)));
     } else {
         say(player, "no");
@@ -338,8 +338,8 @@ static void play_drop(struct player *player, const char *const *words, const str
     (void)words;
     struct lease_set_entry *kept =
         lease_set_drop(&player->keeping, place->ns, place->key, verdict_of(player, place)->epoch);
-    say(player, kept != NULL ? "dropped" : "outdated");
-    if (kept != NULL) {
+    say(player, kept != nullptr ? "dropped" : "outdated");
+    if (kept != nullptr) {
         lease_set_dropped(&player->keeping, kept);
     }
 }
@@ -379,7 +379,7 @@ static void play_reserve(struct player *player, const char *const *words, const 
 {
     (void)words;
     struct lease_set_entry *kept = lease_set_ask_idle(&player->keeping, place->ns, place->key);
-    if (kept != NULL) {
+    if (kept != nullptr) {
         lease_set_reserve(&player->keeping, kept);
     } else {
         say(player, "busy");
@@ -399,7 +399,7 @@ static void play_claim(struct player *player, const char *const *words, const st
         say(player, "wait");
         return;
     }
-    struct open_call *call = open_call(player, CALL_KIND_CLAIM, place->text, NULL);
+    struct open_call *call = open_call(player, CALL_KIND_CLAIM, place->text, nullptr);
     call->kept = lease_set_release(&player->keeping, place->ns, place->key);
     call->answer.ttl_ms = number_of(words[1]);
 }
@@ -472,10 +472,10 @@ static void play_event(struct player *player, char *line)
 {
     const char *words[WORDS_MAX];
     struct place place;
-    char *rest = NULL;
+    char *rest = nullptr;
     for (unsigned i = 0; i < WORDS_MAX; i++) {
-        const char *word = strtok_r(i == 0 ? line : NULL, " ", &rest);
-        words[i] = word != NULL ? word : "";
+        const char *word = strtok_r(i == 0 ? line : nullptr, " ", &rest);
+        words[i] = word != nullptr ? word : "";
     }
     const struct event *event = events;
     while (strcmp(event->name, words[0]) != 0) {
@@ -489,7 +489,7 @@ static void play_event(struct player *player, char *line)
     expect_output(player, "");
     player->output_count = 0;
     player->matched = 0;
-    event->play(player, words + 1, event->key_idx != 0 ? &place : NULL);
+    event->play(player, words + 1, event->key_idx != 0 ? &place : nullptr);
     if (event->play != play_news) {
         qsort(player->outputs, player->output_count, LINE_LEN, compare_outputs);
     }
@@ -503,7 +503,7 @@ static void play_file(void **state)
     lease_set_init(&player.keeping);
     FILE *file = fopen(player.path, "re");
     assert_non_null(file);
-    while (fgets(line, sizeof line, file) != NULL) {
+    while (fgets(line, sizeof line, file) != nullptr) {
         player.line++;
         line[strcspn(line, "\n")] = '\0';
         if (strncmp(line, "< ", 2) == 0) {
@@ -515,7 +515,7 @@ static void play_file(void **state)
     (void)fclose(file);
     assert_true(player.line > 0);
     expect_output(&player, "");
-    play_trace(&player, NULL, NULL);
+    play_trace(&player, nullptr, nullptr);
     lease_set_deinit(&player.keeping);
 }
 
@@ -524,7 +524,7 @@ int main(int argc, char **argv)
 {
     static glob_t files;
     static char names[TRACES_MAX][LINE_LEN];
-    if (glob(unit_source_path("tests/golden/keeper/*.trace"), 0, NULL, &files) != 0 ||
+    if (glob(unit_source_path("tests/golden/keeper/*.trace"), 0, nullptr, &files) != 0 ||
         files.gl_pathc > TRACES_MAX) {
         (void)fprintf(stderr, "expected 1 to %u traces in tests/golden/keeper\n", TRACES_MAX);
         return 1;
@@ -533,7 +533,7 @@ int main(int argc, char **argv)
         const char *file = strrchr(files.gl_pathv[i], '/') + 1;
         (void)snprintf(names[i], LINE_LEN, "test_lease_set_traces__%.*s", (int)strcspn(file, "."),
                        file);
-        unit_add(0, (struct CMUnitTest){names[i], play_file, NULL, NULL, files.gl_pathv[i]});
+        unit_add(0, (struct CMUnitTest){names[i], play_file, nullptr, nullptr, files.gl_pathv[i]});
     }
     return unit_main(argc, argv);
 }

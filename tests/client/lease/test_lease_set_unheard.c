@@ -50,7 +50,7 @@ static void grant(struct bed *bed, uint64_t number, uint64_t now_ns, uint64_t to
 {
     const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = token};
     const struct held_lease_answer answer = answer_of(bed, number, now_ns, &granted);
-    lease_set_acquired(&bed->keeping, bed->kept, &answer, NULL, now_ns);
+    lease_set_acquired(&bed->keeping, bed->kept, &answer, nullptr, now_ns);
 }
 
 static void expect_news(struct bed *bed, uint64_t now_ns, enum held_lease_state state,
@@ -89,7 +89,7 @@ static int tear_down(void **state)
 /* It is due now, to be renewed or to be established again, and gets that answer. */
 static void renew(struct bed *bed, uint64_t now_ns, bool reestablish, const struct outcome *outcome)
 {
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablishes = !reestablish;
     assert_int_equal(gather_due(&bed->keeping, now_ns, &due, 1, &reestablishes), 1);
     assert_int_equal(reestablishes, reestablish);
@@ -99,7 +99,7 @@ static void renew(struct bed *bed, uint64_t now_ns, bool reestablish, const stru
 
 static void expect_late(struct bed *bed, uint64_t token)
 {
-    struct lease_set_entry *late[2] = {NULL};
+    struct lease_set_entry *late[2] = {nullptr};
     assert_int_equal(lease_set_late(&bed->keeping, late, 2), token != 0);
     if (token != 0) {
         assert_ptr_equal(late[0], bed->kept);
@@ -210,7 +210,7 @@ UNIT_WITH(test_lease_set__what_may_have_been_shortened_is_renewed_at_once, set_u
 UNIT_WITH(test_lease_set__a_lost_acquire_excuses_one_token, set_up, tear_down)
 {
     struct bed *bed = *state;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     const struct outcome ours = stale_of(9);
     const struct outcome elsewhere = stale_of(12);
@@ -290,7 +290,7 @@ UNIT_WITH(test_lease_set__what_comes_back_too_late_is_let_go, set_up, tear_down)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
@@ -315,7 +315,7 @@ UNIT_WITH(test_lease_set__what_comes_back_too_late_is_let_go, set_up, tear_down)
 UNIT_WITH(test_lease_set__what_may_have_come_back_unheard_is_let_go, set_up, tear_down)
 {
     struct bed *bed = *state;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     const struct outcome stale = {
         .kind = OUTCOME_KIND_STALE,
@@ -335,7 +335,7 @@ UNIT_WITH(test_lease_set__what_is_renewed_too_late_is_let_go, set_up, tear_down)
 {
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     const struct outcome stale = stale_of(9);
     uint64_t number = begin_acquire(bed, S(5), TTL_MS);
@@ -356,7 +356,7 @@ UNIT_WITH(test_lease_set__a_grant_is_heard_behind_its_own_renewal, set_up, tear_
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 9};
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     const struct outcome stale = stale_of(9);
     uint64_t lost = begin_acquire(bed, S(11), TTL_MS);
@@ -367,7 +367,7 @@ UNIT_WITH(test_lease_set__a_grant_is_heard_behind_its_own_renewal, set_up, tear_
     assert_int_equal(gather_due(&bed->keeping, S(11), &due, 1, &reestablish), 1);
     const struct held_lease_answer answer = answer_of(bed, due->renewal, S(11), &renewed_9);
     lease_set_renewed(&bed->keeping, due, &answer, S(13));
-    lease_set_acquired(&bed->keeping, bed->kept, &first, NULL, first.sent_ns);
+    lease_set_acquired(&bed->keeping, bed->kept, &first, nullptr, first.sent_ns);
     assert_true(lease_set_believes(bed->kept, S(13)));
     expect_news(bed, S(13), HELD_LEASE_STATE_SAFE, 9);
     expect_late(bed, 0);
@@ -378,7 +378,7 @@ UNIT_WITH(test_lease_set__what_is_acquired_again_is_not_let_go, set_up, tear_dow
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
-    struct lease_set_entry *due = NULL;
+    struct lease_set_entry *due = nullptr;
     bool reestablish = false;
     renew(bed, S(12), false, &lapsed);
     assert_int_equal(gather_due(&bed->keeping, S(12), &due, 1, &reestablish), 1);
@@ -401,7 +401,7 @@ UNIT_WITH(test_lease_set__a_grant_is_heard_behind_a_renewal_of_before, set_up, t
     uint64_t number = begin_acquire(bed, S(20), TTL_MS);
     const struct held_lease_answer answer = answer_of(bed, number, S(20), &granted);
     renew(bed, S(20), false, &stale);
-    lease_set_acquired(&bed->keeping, bed->kept, &answer, NULL, answer.sent_ns);
+    lease_set_acquired(&bed->keeping, bed->kept, &answer, nullptr, answer.sent_ns);
     assert_true(lease_set_believes(bed->kept, S(31)));
     expect_news(bed, S(20), HELD_LEASE_STATE_SAFE, 9);
     assert_int_equal(lease_set_due_ns(&bed->keeping), S(24));

@@ -15,7 +15,7 @@ static void describe(const struct url *url, char *out_text, size_t size)
     FILE *out = fmemopen(out_text, size, "w");
     for (unsigned i = 0; i < url->node_count; i++) {
         const struct url_node *node = &url->nodes[i];
-        bool v6 = strchr(node->host, ':') != NULL;
+        bool v6 = strchr(node->host, ':') != nullptr;
         fprintf(out, "%s%s%s%s:%u", i > 0 ? " " : "", v6 ? "[" : "", node->host, v6 ? "]" : "",
                 node->port);
     }
@@ -30,9 +30,9 @@ UNIT(test_url__golden_examples_parse_as_listed)
     assert_non_null(file);
     unsigned count = 0;
     char line[512];
-    while (fgets(line, sizeof line, file) != NULL) {
+    while (fgets(line, sizeof line, file) != nullptr) {
         char *arrow = strstr(line, " => ");
-        if (line[0] == '#' || arrow == NULL) {
+        if (line[0] == '#' || arrow == nullptr) {
             continue;
         }
         *arrow = '\0';
@@ -41,7 +41,7 @@ UNIT(test_url__golden_examples_parse_as_listed)
         struct url url;
         char parts[512] = "invalid";
         assert_true(url_is_meant(line));
-        if (url_parse(line, &url) == NULL) {
+        if (url_parse(line, &url) == nullptr) {
             describe(&url, parts, sizeof parts);
         }
         if (strcmp(parts, expected) != 0) {
@@ -79,7 +79,7 @@ UNIT(test_url__longest_parts_fit_and_no_more)
             struct url url;
             (void)snprintf(text, sizeof text, "%s%0*d%s", parts[i].before, parts[i].len + extra, 1,
                            parts[i].after);
-            assert_int_equal(url_parse(text, &url) != NULL, extra);
+            assert_int_equal(url_parse(text, &url) != nullptr, extra);
         }
     }
 }
@@ -108,7 +108,7 @@ UNIT(test_token_file__token_and_root_are_found)
         if (files[i].valid) {
             assert_true(slice_equal(file.token, slice_text(TOKEN)));
             assert_true(files[i].has_root ? slice_equal(file.root, slice_text(ROOT))
-                                          : file.root.base == NULL);
+                                          : file.root.base == nullptr);
         }
         buf_deinit(&text);
     }

@@ -9,7 +9,7 @@
 int bed_set_up(void **state)
 {
     struct protocol_bed *bed = calloc(1, sizeof *bed);
-    CHECK(bed != NULL);
+    CHECK(bed != nullptr);
     bed->decoder = proto_decoder_create();
     buf_init(&bed->bytes, 2 * MESSAGE_LEN_MAX);
     *state = bed;

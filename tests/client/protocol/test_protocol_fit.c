@@ -62,7 +62,7 @@ UNIT(test_protocol__each_key_has_one_outcome_of_its_method)
 
 static struct lease_view lease_of(const char *ns, const char *key)
 {
-    return key == NULL ? (struct lease_view){0}
+    return key == nullptr ? (struct lease_view){0}
                        : (struct lease_view){.ns = slice_text(ns), .key = slice_text(key)};
 }
 
@@ -77,7 +77,7 @@ static bool leases_fit(const struct proto_request *request, const struct lease_v
 UNIT(test_protocol__each_key_has_its_own_lease_or_none)
 {
     const struct proto_request request = request_of(PROTO_METHOD_OWNER);
-    struct lease_view leases[KEYS + 1] = {lease_of("default", "a"), lease_of(NULL, NULL)};
+    struct lease_view leases[KEYS + 1] = {lease_of("default", "a"), lease_of(nullptr, nullptr)};
     assert_true(leases_fit(&request, leases, KEYS));
     assert_false(leases_fit(&request, leases, KEYS - 1));
     assert_false(leases_fit(&request, leases, KEYS + 1));
@@ -106,7 +106,7 @@ UNIT(test_protocol__a_page_goes_on_behind_the_last_one)
     assert_false(leases_fit(&request, leases, 2));
     request.after = slice_text("a");
     const struct lease_view wrong[] = {lease_of("default", "b"), lease_of("other", "c"),
-                                       lease_of(NULL, NULL)};
+                                       lease_of(nullptr, nullptr)};
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         leases[1] = wrong[i];
         assert_false(leases_fit(&request, leases, 2));

@@ -59,7 +59,7 @@ UNIT_WITH(test_protocol__changed_bytes_never_do_harm, bed_set_up, bed_tear_down)
                 assert_true(st == STATUS_OK || st == STATUS_INVALID || st == STATUS_INCOMPATIBLE ||
                             st == STATUS_MALFORMED);
                 assert_true(st == STATUS_OK || st == STATUS_MALFORMED ||
-                            bed->violation.rule != NULL);
+                            bed->violation.rule != nullptr);
             }
             bed->bytes.base[at] = right;
         }

@@ -233,7 +233,7 @@ UNIT_WITH(test_protocol__settings_arrive_as_they_were_named, bed_set_up, bed_tea
         const char *field;
         const char *rule;
     } rows[] = {
-        {"voters_wanted", 3, NULL, NULL},
+        {"voters_wanted", 3, nullptr, nullptr},
         {"leases_max", 3, "leases_max", "must be named once"},
         {"colour", 3, "settings", "must be a map of names of settings to whole numbers"},
         {"voters_wanted", -1, "voters_wanted", "must be a whole number in 0..18446744073709551615"},
@@ -250,8 +250,8 @@ UNIT_WITH(test_protocol__settings_arrive_as_they_were_named, bed_set_up, bed_tea
         } else {
             msgpack_pack_int(&packer, rows[i].second);
         }
-        assert_int_equal(bed_decode(bed), rows[i].rule == NULL ? STATUS_OK : STATUS_INVALID);
-        if (rows[i].rule != NULL) {
+        assert_int_equal(bed_decode(bed), rows[i].rule == nullptr ? STATUS_OK : STATUS_INVALID);
+        if (rows[i].rule != nullptr) {
             assert_string_equal(bed->violation.field, rows[i].field);
             assert_string_equal(bed->violation.rule, rows[i].rule);
             continue;

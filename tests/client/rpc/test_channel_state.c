@@ -11,12 +11,12 @@ UNIT(test_channel_state__spoiled_channel_is_replaced_and_closed)
     struct client_channel first = channel_state_use(&local);
     local.clock_ms = 9;
     assert_int_equal(channel_state_use(&local).opened_ms, 5);
-    channel_state_spoil(&local, first.id, NULL);
+    channel_state_spoil(&local, first.id, nullptr);
     struct client_channel second = channel_state_use(&local);
     assert_int_not_equal(second.id, first.id);
     assert_int_equal(second.opened_ms, 9);
     assert_int_equal(local.closing.id, first.id);
-    channel_state_spoil(&local, first.id, NULL); /* by another thread */
+    channel_state_spoil(&local, first.id, nullptr); /* by another thread */
     channel_state_note_closed(&local, first.id);
     assert_int_equal(local.closing.id, 0);
     assert_int_equal(channel_state_use(&local).id, second.id);
@@ -26,9 +26,9 @@ UNIT(test_channel_state__second_failure_waits_for_the_first_close)
 {
     struct channel_state local = {0};
     uint64_t first = channel_state_use(&local).id;
-    channel_state_spoil(&local, first, NULL);
+    channel_state_spoil(&local, first, nullptr);
     uint64_t second = channel_state_use(&local).id;
-    channel_state_spoil(&local, second, NULL);
+    channel_state_spoil(&local, second, nullptr);
     assert_int_equal(channel_state_use(&local).id, second);
     assert_int_equal(local.closing.id, first);
     channel_state_note_closed(&local, first);
@@ -42,9 +42,9 @@ UNIT(test_channel_state__second_failure_waits_for_the_first_close)
 
 static struct op op_of(struct key_item *item, const char *key, uint64_t ttl_ms)
 {
-    *item = (struct key_item){.key = slice_text(key != NULL ? key : "")};
+    *item = (struct key_item){.key = slice_text(key != nullptr ? key : "")};
     return (struct op){.ns = slice_text("ns"), .owner = slice_text("me"), .keys = item,
-                       .key_count = key != NULL ? 1 : 0, .ttl_ms = ttl_ms};
+                       .key_count = key != nullptr ? 1 : 0, .ttl_ms = ttl_ms};
 }
 
 static void lose(struct channel_state *state, uint64_t id, const char *key, uint64_t ttl_ms)
@@ -70,16 +70,16 @@ UNIT(test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_key)
     uint64_t second = channel_state_use(&local).id;
     lose(&local, second, "b", 100);
     assert_true(waits(&local, "a", 101) && waits(&local, "b", 101));
-    assert_true(waits(&local, "released", 10) && waits(&local, NULL, 10));
+    assert_true(waits(&local, "released", 10) && waits(&local, nullptr, 10));
     assert_false(waits(&local, "a", 100) || waits(&local, "c", 101));
     channel_state_note_closed(&local, first);
     lose(&local, first, "a", 100); /* by another thread */
     assert_true(waits(&local, "b", 101));
-    assert_false(waits(&local, "a", 101) || waits(&local, NULL, 100));
-    lose(&local, second, NULL, 50);
+    assert_false(waits(&local, "a", 101) || waits(&local, nullptr, 100));
+    lose(&local, second, nullptr, 50);
     assert_true(waits(&local, "c", 51));
     channel_state_note_closed(&local, second);
-    assert_false(waits(&local, NULL, 1000));
+    assert_false(waits(&local, nullptr, 1000));
 }
 
 UNIT(test_channel_state__no_write_is_forgotten_among_many)
@@ -101,7 +101,7 @@ UNIT(test_channel_state__no_write_is_forgotten_among_many)
 
 UNIT(test_channel_state__lost_call_holds_back_a_longer_renewal)
 {
-    const char *rule = NULL;
+    const char *rule = nullptr;
     struct remote *remote = remote_create("tenure://127.0.0.1:1?token_file=/none", &rule);
     struct key_item item;
     const struct proto_request take = {.method = PROTO_METHOD_TAKE, .op = op_of(&item, "a", 100)};

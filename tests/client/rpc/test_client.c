@@ -61,22 +61,22 @@ static const struct tenure_call call = {.ttl_ms = 30000, .items = &item, .item_c
 static struct tenure_client *client_of(const char *path, uint64_t deadline_ms)
 {
     struct tenure_options options = {.socket = path, .owner = "me", .deadline_ms = deadline_ms};
-    struct tenure_client *client = NULL;
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    struct tenure_client *client = nullptr;
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     return client;
 }
 
 /* The take of a client that is expected to end so; returns how long it took. */
 static uint64_t take_expecting(struct tenure_client *client, enum tenure_error expected)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     uint64_t began_ns = tenure_now_ns();
     enum tenure_error error = tenure_take(client, &call, &reply, &failure);
     uint64_t took_ns = tenure_now_ns() - began_ns;
     assert_int_equal(error, expected);
     assert_int_equal(failure.error, expected);
-    assert_int_equal(reply != NULL, expected == TENURE_ERROR_NONE);
+    assert_int_equal(reply != nullptr, expected == TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     return took_ns;
 }
@@ -86,9 +86,9 @@ UNIT(test_client__a_grant_arrives_with_everything)
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     uint64_t before_ns = tenure_now_ns();
-    assert_int_equal(tenure_claim(client, &call, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_claim(client, &call, &reply, nullptr), TENURE_ERROR_NONE);
     uint64_t after_ns = tenure_now_ns();
     assert_int_equal(reply->outcome_count, 1);
     const struct tenure_outcome *outcome = &reply->outcomes[0];
@@ -122,14 +122,14 @@ UNIT(test_client__a_lease_that_was_waited_for_lasts_as_long)
     struct fake_node *node = fake_node_start(&step, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 2000);
     struct tenure_call waiting = call;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     waiting.wait_ms = 2001;
     assert_int_equal(tenure_claim(client, &waiting, &reply, &failure), TENURE_ERROR_INVALID);
     assert_string_equal(failure.field, "wait_ms");
     waiting.wait_ms = 2000;
     uint64_t before_ns = tenure_now_ns();
-    assert_int_equal(tenure_claim(client, &waiting, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_claim(client, &waiting, &reply, nullptr), TENURE_ERROR_NONE);
     uint64_t after_ns = tenure_now_ns();
     assert_true(reply->outcomes[0].deadline_ns >= before_ns + 30400 * NS_PER_MS);
     assert_true(reply->outcomes[0].deadline_ns <= after_ns + 30400 * NS_PER_MS);
@@ -143,8 +143,8 @@ UNIT(test_client__a_refusal_names_the_holder)
     const struct fake_step steps[] = {{.kind = FAKE_STEP_ANSWER, .reply = REPLY_WITH(held)}};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_claim(client, &call, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_claim(client, &call, &reply, nullptr), TENURE_ERROR_NONE);
     const struct tenure_outcome *outcome = &reply->outcomes[0];
     assert_int_equal(outcome->kind, TENURE_OUTCOME_HELD);
     assert_string_equal(outcome->holder.owner, "gateway-a");
@@ -203,8 +203,8 @@ UNIT(test_client__a_read_is_asked_again)
         {.kind = FAKE_STEP_ANSWER, .reply = {.count = 12, .clock_ms = 5}}};
     struct fake_node *node = fake_node_start(steps, 2);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_count(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_count(client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->count, 12);
     assert_int_equal(fake_node_seen(node).requests, 2);
     tenure_reply_free(reply);
@@ -231,7 +231,7 @@ UNIT(test_client__unavailable_to_the_end_is_unavailable)
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 200);
     struct tenure_failure failure;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     uint64_t began_ns = tenure_now_ns();
     assert_int_equal(tenure_take(client, &call, &reply, &failure), TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() - began_ns <= 200 * NS_PER_MS + SLACK_NS);
@@ -248,8 +248,8 @@ UNIT(test_client__replies_are_matched_by_id)
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
     for (int i = 0; i < 3; i++) {
-        struct tenure_reply *reply = NULL;
-        assert_int_equal(tenure_take(client, &call, &reply, NULL), TENURE_ERROR_NONE);
+        struct tenure_reply *reply = nullptr;
+        assert_int_equal(tenure_take(client, &call, &reply, nullptr), TENURE_ERROR_NONE);
         assert_int_equal(reply->clock_ms, 1000);
         tenure_reply_free(reply);
     }
@@ -269,8 +269,8 @@ UNIT(test_client__a_late_reply_is_dropped)
     assert_true(take_expecting(client, TENURE_ERROR_UNKNOWN) <= 100 * NS_PER_MS + SLACK_NS);
     struct tenure_call patient = call;
     patient.deadline_ms = 5000;
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_take(client, &patient, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_take(client, &patient, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->clock_ms, 1000);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).write_failures, 1);
@@ -317,9 +317,9 @@ static void *start_late(void *ctx)
 {
     struct late_start *late = ctx;
     const struct fake_step steps[] = {STEP(ANSWER)};
-    (void)io_system()->await(NULL, -1, 0, tenure_now_ns() + 150 * NS_PER_MS);
+    (void)io_system()->await(nullptr, -1, 0, tenure_now_ns() + 150 * NS_PER_MS);
     late->node = fake_node_start_at(late->path, steps, 1);
-    return NULL;
+    return nullptr;
 }
 
 UNIT(test_client__a_node_that_comes_back_in_time_is_used)
@@ -330,9 +330,9 @@ UNIT(test_client__a_node_that_comes_back_in_time_is_used)
     (void)snprintf(late.path, sizeof late.path, "%s/api.sock", folder);
     struct tenure_client *client = client_of(late.path, 3000);
     pthread_t thread;
-    assert_int_equal(pthread_create(&thread, NULL, start_late, &late), 0);
+    assert_int_equal(pthread_create(&thread, nullptr, start_late, &late), 0);
     (void)take_expecting(client, TENURE_ERROR_NONE);
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(pthread_join(thread, nullptr), 0);
     tenure_client_destroy(client);
     fake_node_stop(late.node, false);
 }
@@ -391,11 +391,11 @@ UNIT(test_client__a_cancelled_call_ends_as_at_its_deadline)
     struct tenure_client *client = client_of(fake_node_path(node), 60000);
     struct tenure_call cancelled = call;
     cancelled.cancel_fd = eventfd(1, EFD_CLOEXEC);
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     uint64_t began_ns = tenure_now_ns();
-    assert_int_equal(tenure_take(client, &cancelled, &reply, NULL), TENURE_ERROR_UNKNOWN);
+    assert_int_equal(tenure_take(client, &cancelled, &reply, nullptr), TENURE_ERROR_UNKNOWN);
     fake_node_stop(node, false);
-    assert_int_equal(tenure_take(client, &cancelled, &reply, NULL), TENURE_ERROR_UNAVAILABLE);
+    assert_int_equal(tenure_take(client, &cancelled, &reply, nullptr), TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() - began_ns < 10 * NS_PER_S); /* a sixth of one deadline */
     (void)close(cancelled.cancel_fd);
     tenure_client_destroy(client);
@@ -408,7 +408,7 @@ UNIT(test_client__a_call_is_cancelled_while_it_is_sent)
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     static char meta[1024];
     struct tenure_item *items = calloc(KEYS_MAX, sizeof *items);
-    CHECK(items != NULL);
+    CHECK(items != nullptr);
     for (size_t i = 0; i < KEYS_MAX / 2; i++) {
         items[i] = (struct tenure_item){.key = "k", .meta = meta, .meta_len = sizeof meta};
     }
@@ -422,9 +422,9 @@ UNIT(test_client__a_call_is_cancelled_while_it_is_sent)
     cancelled.cancel_fd = eventfd(1, EFD_CLOEXEC);
     cancelled.items = items;
     cancelled.item_count = KEYS_MAX / 2;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     uint64_t began_ns = tenure_now_ns();
-    assert_int_equal(tenure_claim(client, &cancelled, &reply, NULL), TENURE_ERROR_UNAVAILABLE);
+    assert_int_equal(tenure_claim(client, &cancelled, &reply, nullptr), TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() - began_ns < 10 * NS_PER_S); /* a sixth of the deadline */
     (void)close(cancelled.cancel_fd);
     (void)close(listener);
@@ -436,8 +436,8 @@ UNIT(test_client__a_call_is_cancelled_while_it_is_sent)
 static void expect_namespace(const char *given, const char *expected)
 {
     const struct tenure_options options = {.ns = given};
-    struct tenure_client *client = NULL;
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    struct tenure_client *client = nullptr;
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     assert_string_equal(client->ns, expected);
     tenure_client_destroy(client);
 }
@@ -445,12 +445,12 @@ static void expect_namespace(const char *given, const char *expected)
 UNIT(test_client__the_namespace_variable_is_obeyed_unless_a_namespace_is_given)
 {
     assert_int_equal(setenv("TENURE_NAMESPACE", "billing", 1), 0);
-    expect_namespace(NULL, "billing");
+    expect_namespace(nullptr, "billing");
     expect_namespace("default", "default");
     assert_int_equal(setenv("TENURE_NAMESPACE", "", 1), 0);
-    expect_namespace(NULL, "default");
+    expect_namespace(nullptr, "default");
     assert_int_equal(unsetenv("TENURE_NAMESPACE"), 0);
-    expect_namespace(NULL, "default");
+    expect_namespace(nullptr, "default");
 }
 
 UNIT(test_client__what_it_is_made_of_is_checked)
@@ -460,7 +460,7 @@ UNIT(test_client__what_it_is_made_of_is_checked)
     path[0] = '/';
     path[108] = '\0';
     struct tenure_options options = {.socket = path};
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     struct tenure_failure failure;
     assert_int_equal(tenure_client_create(&options, &client, &failure), TENURE_ERROR_INVALID);
     assert_string_equal(failure.field, "socket");
@@ -476,13 +476,13 @@ UNIT(test_client__what_it_is_made_of_is_checked)
                 {60001, TENURE_ERROR_INVALID}};
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         options = (struct tenure_options){.deadline_ms = rows[i].deadline_ms};
-        client = NULL;
+        client = nullptr;
         assert_int_equal(tenure_client_create(&options, &client, &failure), rows[i].error);
         tenure_client_destroy(client);
     }
     client = client_of("/nowhere", 0);
     struct tenure_call short_call = {.deadline_ms = 9};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     assert_int_equal(tenure_status(client, &short_call, &reply, &failure), TENURE_ERROR_INVALID);
     assert_string_equal(failure.rule, "must be a whole number of milliseconds in 10..60000");
     struct tenure_call many = {.item_count = 10001};
@@ -501,7 +501,7 @@ UNIT(test_client__a_violation_arrives_in_its_words)
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
     struct tenure_failure failure;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     assert_int_equal(tenure_take(client, &call, &reply, &failure), TENURE_ERROR_INVALID);
     assert_string_equal(failure.field, "ttl_ms");
     assert_string_equal(failure.value, "9");
@@ -521,7 +521,7 @@ UNIT(test_client__incompatible_names_both_versions)
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
     struct tenure_failure failure;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     assert_int_equal(tenure_take(client, &call, &reply, &failure), TENURE_ERROR_INCOMPATIBLE);
     assert_non_null(strstr(failure.message, "protocol version 2"));
     assert_non_null(strstr(failure.message, "this client speaks protocol version 1"));
@@ -533,13 +533,13 @@ static void *call_many(void *ctx)
 {
     struct tenure_client *client = ctx;
     for (int i = 0; i < 50; i++) {
-        struct tenure_reply *reply = NULL;
-        if (tenure_take(client, &call, &reply, NULL) != TENURE_ERROR_NONE) {
+        struct tenure_reply *reply = nullptr;
+        if (tenure_take(client, &call, &reply, nullptr) != TENURE_ERROR_NONE) {
             return ctx;
         }
         tenure_reply_free(reply);
     }
-    return NULL;
+    return nullptr;
 }
 
 UNIT(test_client__threads_share_a_client)
@@ -549,10 +549,10 @@ UNIT(test_client__threads_share_a_client)
     struct tenure_client *client = client_of(fake_node_path(node), 20000);
     pthread_t threads[8];
     for (size_t i = 0; i < 8; i++) {
-        assert_int_equal(pthread_create(&threads[i], NULL, call_many, client), 0);
+        assert_int_equal(pthread_create(&threads[i], nullptr, call_many, client), 0);
     }
     for (size_t i = 0; i < 8; i++) {
-        void *failed = NULL;
+        void *failed = nullptr;
         assert_int_equal(pthread_join(threads[i], &failed), 0);
         assert_null(failed);
     }
@@ -569,8 +569,8 @@ UNIT(test_client__a_child_has_its_own_connection_and_owner)
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_options options = {.socket = fake_node_path(node), .deadline_ms = 20000};
-    struct tenure_client *client = NULL;
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    struct tenure_client *client = nullptr;
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     (void)take_expecting(client, TENURE_ERROR_NONE);
     char owner[256];
     (void)snprintf(owner, sizeof owner, "%s", tenure_client_owner(client));
@@ -579,7 +579,7 @@ UNIT(test_client__a_child_has_its_own_connection_and_owner)
         children[i] = fork();
         if (children[i] == 0) {
             bool own = strcmp(tenure_client_owner(client), owner) != 0;
-            bool done = call_many(client) == NULL;
+            bool done = call_many(client) == nullptr;
             tenure_client_destroy(client);
             _exit(own && done ? 0 : 1);
         }
@@ -617,7 +617,7 @@ static unsigned open_descriptors(void)
     unsigned count = 0;
     DIR *folder = opendir("/proc/self/fd");
     assert_non_null(folder);
-    while (readdir(folder) != NULL) {
+    while (readdir(folder) != nullptr) {
         count++;
     }
     (void)closedir(folder);
@@ -655,7 +655,7 @@ UNIT(test_client__many_keys_have_outcomes_in_order)
     struct keyed_outcome *outcomes = calloc(COUNT, sizeof *outcomes);
     struct tenure_item *items = calloc(COUNT, sizeof *items);
     char(*keys)[16] = calloc(COUNT, sizeof *keys);
-    assert_true(outcomes != NULL && items != NULL && keys != NULL);
+    assert_true(outcomes != nullptr && items != nullptr && keys != nullptr);
     for (unsigned i = 0; i < COUNT; i++) {
         (void)snprintf(keys[i], sizeof keys[i], "key-%u", i);
         items[i].key = keys[i];
@@ -668,8 +668,8 @@ UNIT(test_client__many_keys_have_outcomes_in_order)
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 20000);
     struct tenure_call many = {.ttl_ms = 1000, .items = items, .item_count = COUNT};
-    struct tenure_reply *reply = NULL;
-    assert_int_equal(tenure_renew(client, &many, &reply, NULL), TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_renew(client, &many, &reply, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(reply->outcome_count, COUNT);
     for (unsigned i = 0; i < COUNT; i++) {
         assert_string_equal(reply->outcomes[i].key, keys[i]);
@@ -688,41 +688,42 @@ UNIT(test_client__administration_asks_what_it_says)
     const struct fake_step steps[] = {{.kind = FAKE_STEP_ANSWER}};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_cluster_call cluster = {.node_id = 5};
-    assert_int_equal(tenure_cluster_init(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_init(client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_INIT);
-    assert_int_equal(tenure_cluster_transfer(client, &cluster, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_transfer(client, &cluster, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_TRANSFER);
-    assert_int_equal(tenure_cluster_remove(client, &cluster, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_remove(client, &cluster, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_REMOVE);
-    assert_int_equal(tenure_cluster_replace(client, &cluster, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_replace(client, &cluster, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_REPLACE);
-    assert_int_equal(tenure_cluster_leave(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_leave(client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_LEAVE);
-    assert_int_equal(tenure_cluster_settings(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_settings(client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_SETTINGS);
-    assert_int_equal(tenure_cluster_rotate_keys(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_rotate_keys(client, nullptr, &reply, nullptr),
+                     TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_ROTATE_KEYS);
-    assert_int_equal(tenure_cluster_rotate_authority(client, NULL, &reply, NULL),
+    assert_int_equal(tenure_cluster_rotate_authority(client, nullptr, &reply, nullptr),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY);
     cluster = (struct tenure_cluster_call){.uses = 3, .ttl_ms = 60000};
-    assert_int_equal(tenure_cluster_invite(client, &cluster, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_cluster_invite(client, &cluster, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).op.uses, 3);
     assert_int_equal(fake_node_seen(node).op.ttl_ms, 60000);
-    assert_int_equal(tenure_members(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_members(client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
-    assert_int_equal(tenure_purge(client, NULL, &reply, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_purge(client, nullptr, &reply, nullptr), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(fake_node_seen(node).method, PROTO_METHOD_PURGE);
     assert_string_equal(fake_node_seen(node).owner, "");
@@ -735,7 +736,7 @@ UNIT(test_client__settings_are_known_by_name)
     const struct fake_step steps[] = {{.kind = FAKE_STEP_ANSWER}};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     struct tenure_setting settings[] = {{"voters_wanted", 5}, {"leases_max", 9}};
     struct tenure_cluster_call change = {.settings = settings, .setting_count = 2};
@@ -751,7 +752,7 @@ UNIT(test_client__settings_are_known_by_name)
     settings[1].name = "colour";
     assert_int_equal(tenure_cluster_set(client, &change, &reply, &failure), TENURE_ERROR_INVALID);
     assert_string_equal(failure.value, "colour");
-    settings[1].name = NULL;
+    settings[1].name = nullptr;
     assert_int_equal(tenure_cluster_set(client, &change, &reply, &failure), TENURE_ERROR_INVALID);
     tenure_client_destroy(client);
     fake_node_stop(node, false);

@@ -50,7 +50,7 @@ static int set_up(void **state)
     (void)snprintf(url, sizeof url, "tenure://127.0.0.1:%u?token_file=/proc/self/fd/%d",
                    (unsigned)ntohs(address.sin_port), bed.token_fd);
     const struct tenure_options options = {.socket = url};
-    assert_int_equal(tenure_client_create(&options, &bed.client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_client_create(&options, &bed.client, nullptr), TENURE_ERROR_NONE);
     return 0;
 }
 
@@ -59,7 +59,7 @@ static int tear_down(void **state)
     (void)state;
     assert_int_equal(eventfd_write(bed.cancel_fd, 1), 0);
     for (unsigned i = 0; i < bed.thread_count; i++) {
-        assert_int_equal(pthread_join(bed.threads[i], NULL), 0);
+        assert_int_equal(pthread_join(bed.threads[i], nullptr), 0);
     }
     const struct search_queue *queue = &bed.client->remote->queue;
     for (enum search_lane lane = 0; lane < SEARCH_LANE_COUNT; lane++) {
@@ -83,27 +83,27 @@ static void *call_until_cancelled(void *ctx)
                                      .cancel_fd = bed.cancel_fd,
                                      .items = &item,
                                      .item_count = 1};
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     while (!is_readable(bed.cancel_fd, 0)) {
-        CHECK((ctx != NULL ? tenure_renew : tenure_claim)(bed.client, &call, &reply, NULL) ==
+        CHECK((ctx != nullptr ? tenure_renew : tenure_claim)(bed.client, &call, &reply, nullptr) ==
               TENURE_ERROR_UNAVAILABLE);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void start_threads(unsigned count, bool renews)
 {
     for (unsigned i = 0; i < count; i++) {
         pthread_t *thread = &bed.threads[bed.thread_count++];
-        assert_int_equal(pthread_create(thread, NULL, call_until_cancelled, renews ? &bed : NULL),
-                         0);
+        assert_int_equal(
+            pthread_create(thread, nullptr, call_until_cancelled, renews ? &bed : nullptr), 0);
     }
 }
 
 /* Counts the connections that have come, and closes them. */
 static void close_dials(void)
 {
-    for (int fd = 0; (fd = accept(bed.listener, NULL, NULL)) >= 0; bed.dial_count++) {
+    for (int fd = 0; (fd = accept(bed.listener, nullptr, nullptr)) >= 0; bed.dial_count++) {
         assert_int_equal(close(fd), 0);
     }
 }
@@ -118,7 +118,7 @@ static void expect_few_dials(bool closes_at_once)
 {
     assert_true(is_readable(bed.listener, PATIENT_MS));
     for (uint64_t end_ms = elapsed_ms() + 300; elapsed_ms() < end_ms;) {
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
         if (closes_at_once) {
             close_dials();
         }
@@ -145,7 +145,7 @@ static void await_lane(enum search_lane lane, unsigned count)
 {
     while (count_in_lane(lane) != count) {
         assert_true(elapsed_ms() < PATIENT_MS);
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
 }
 
@@ -222,7 +222,7 @@ static void *await_connection(void *ctx)
         .deadline_ns = UINT64_MAX, .cancel_fd = bed.cancel_fd, .rank = *(struct search_rank *)ctx};
     int conn = -1;
     CHECK(remote_connect(bed.client->remote, &need, &conn) == STATUS_NOT_CONNECTED);
-    return NULL;
+    return nullptr;
 }
 
 /* Near the process's limit, they would take the descriptor that the next search needs. */
@@ -236,7 +236,8 @@ UNIT_WITH(test_dials__waiting_threads_hold_no_descriptors, set_up, tear_down)
     for (unsigned i = 0; i < CROWD; i++) {
         ranks[i] = (struct search_rank){SEARCH_LANE_WAIT, CROWD - i};
         assert_int_equal(
-            pthread_create(&bed.threads[bed.thread_count++], NULL, await_connection, &ranks[i]), 0);
+            pthread_create(&bed.threads[bed.thread_count++], nullptr, await_connection, &ranks[i]),
+            0);
     }
     await_lane(SEARCH_LANE_WAIT, CROWD);
     assert_int_equal(count_open_files(), before);
@@ -246,11 +247,11 @@ UNIT_WITH(test_dials__a_watch_does_not_dial_beside_a_renewal, set_up, tear_down)
 {
     start_threads(1, true);
     assert_true(is_readable(bed.listener, PATIENT_MS));
-    int renewal = accept(bed.listener, NULL, NULL);
-    struct tenure_watch *watch = NULL;
-    const struct tenure_change *change = NULL;
-    assert_int_equal(tenure_watch_create(bed.client, NULL, &watch, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_watch_next(watch, 50, &change, NULL), TENURE_ERROR_UNAVAILABLE);
+    int renewal = accept(bed.listener, nullptr, nullptr);
+    struct tenure_watch *watch = nullptr;
+    const struct tenure_change *change = nullptr;
+    assert_int_equal(tenure_watch_create(bed.client, nullptr, &watch, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_watch_next(watch, 50, &change, nullptr), TENURE_ERROR_UNAVAILABLE);
     tenure_watch_destroy(watch);
     close_dials();
     assert_int_equal(close(renewal), 0);
@@ -275,7 +276,7 @@ UNIT_WITH(test_dials__a_connection_with_an_overdue_probe_is_not_reused, set_up, 
     enum status without_probe = remote_reuse(remote, 0, &need);
     link.conn->hello.sent_ns = tenure_now_ns() - 2 * NS_PER_S;
     enum status with_probe = remote_reuse(remote, 0, &need);
-    remote->links = NULL;
+    remote->links = nullptr;
     remote->link_cap = 0;
     remote_conn_destroy(link.conn);
     assert_int_equal(close(ends[1]), 0);
@@ -299,7 +300,7 @@ UNIT_WITH(test_dials__a_granted_wait_leaves_its_connection_for_the_release, set_
     bool gives_last = remote_give(remote, 0, true);
     link.rank.lane = SEARCH_LANE_CALL;
     bool gives_after_release = remote_give(remote, 0, true);
-    remote->links = NULL;
+    remote->links = nullptr;
     search_queue_leave(&remote->queue, &wait, tenure_now_ns());
     assert_false(gives_last);
     assert_true(gives_after_release);
@@ -324,8 +325,8 @@ UNIT_WITH(test_dials__a_child_does_not_wait_for_its_parents_threads, set_up, tea
     await_lane(SEARCH_LANE_CALL, CROWD);
     pid_t child = fork();
     if (child == 0) {
-        struct tenure_reply *reply = NULL;
-        (void)tenure_status(bed.client, &(struct tenure_call){.deadline_ms = 20}, &reply, NULL);
+        struct tenure_reply *reply = nullptr;
+        (void)tenure_status(bed.client, &(struct tenure_call){.deadline_ms = 20}, &reply, nullptr);
         bool has_searched = bed.client->remote->queue.lanes[SEARCH_LANE_CALL].begun_ns != 0;
         _exit(has_searched && count_in_lane(SEARCH_LANE_CALL) == 0 ? 0 : 1);
     }

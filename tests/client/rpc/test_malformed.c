@@ -33,9 +33,9 @@ static const struct tenure_item items[] = {{.key = "a"}, {.key = "b"}};
 
 static struct tenure_client *connect_to(const struct fake_node *node)
 {
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     return client;
 }
 
@@ -51,17 +51,17 @@ UNIT(test_malformed__a_write_ends_unknown)
         {tenure_take, 1, OUTCOMES(released, 1)},    {tenure_claim, 1, OUTCOMES(granted, 0)},
         {tenure_claim, 2, OUTCOMES(granted, 1)},    {tenure_claim, 2, OUTCOMES(granted, 3)},
         {tenure_renew, 1, OUTCOMES(granted, 1)},    {tenure_renew, 2, OUTCOMES(granted, 0)},
-        {tenure_heartbeat, 1, OUTCOMES(NULL, 0)},   {tenure_heartbeat, 1, OUTCOMES(granted, 1)},
+        {tenure_heartbeat, 1, OUTCOMES(nullptr, 0)},   {tenure_heartbeat, 1, OUTCOMES(granted, 1)},
         {tenure_release, 2, OUTCOMES(released, 1)}, {tenure_release, 1, OUTCOMES(granted, 1)},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct fake_node *node = fake_node_start(&rows[i].step, 1);
         struct tenure_client *client = connect_to(node);
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         bool has_ttl = rows[i].ask != tenure_release;
         const struct tenure_call call = {
             .ttl_ms = has_ttl ? TTL_MS : 0, .items = items, .item_count = rows[i].keys};
-        assert_int_equal(rows[i].ask(client, &call, &reply, NULL), TENURE_ERROR_UNKNOWN);
+        assert_int_equal(rows[i].ask(client, &call, &reply, nullptr), TENURE_ERROR_UNKNOWN);
         assert_null(reply);
         assert_int_equal(fake_node_seen(node).requests, 1);
         tenure_client_destroy(client);
@@ -92,10 +92,10 @@ UNIT(test_malformed__a_read_is_asked_again)
                                           ANSWER(.leases = &lease, .lease_count = 1)};
         struct fake_node *node = fake_node_start(steps, 2);
         struct tenure_client *client = connect_to(node);
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         const struct tenure_call call = {.items = items,
                                          .item_count = rows[i].ask == tenure_owner ? 1 : 0};
-        assert_int_equal(rows[i].ask(client, &call, &reply, NULL), TENURE_ERROR_NONE);
+        assert_int_equal(rows[i].ask(client, &call, &reply, nullptr), TENURE_ERROR_NONE);
         assert_int_equal(reply->lease_count, 1);
         assert_string_equal(reply->leases[0].key, "a");
         assert_int_equal(fake_node_seen(node).connections, 2);
@@ -111,18 +111,19 @@ UNIT(test_malformed__a_keeper_keeps_nothing_of_it)
                                       OUTCOMES(granted, 3)};
     struct fake_node *node = fake_node_start(steps, 3);
     struct tenure_client *client = connect_to(node);
-    struct tenure_keeper *keeper = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_keeper *keeper = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = items, .item_count = 2};
     const struct tenure_call release = {.items = items, .item_count = 2};
-    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, nullptr, &keeper, nullptr), TENURE_ERROR_NONE);
     for (size_t i = 0; i < 3; i++) {
-        assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_UNKNOWN);
+        assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, nullptr), TENURE_ERROR_UNKNOWN);
         assert_null(reply);
-        assert_false(tenure_keeper_holds(keeper, NULL, "a"));
-        assert_false(tenure_keeper_holds(keeper, NULL, "b"));
+        assert_false(tenure_keeper_holds(keeper, nullptr, "a"));
+        assert_false(tenure_keeper_holds(keeper, nullptr, "b"));
     }
-    assert_int_equal(tenure_keeper_release(keeper, &release, &reply, NULL), TENURE_ERROR_UNKNOWN);
+    assert_int_equal(tenure_keeper_release(keeper, &release, &reply, nullptr),
+                     TENURE_ERROR_UNKNOWN);
     assert_null(reply);
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
@@ -137,15 +138,15 @@ UNIT(test_malformed__a_teardown_begins_by_its_own_answer)
                                       OUTCOMES(released, 1)};
     struct fake_node *node = fake_node_start(steps, 5);
     struct tenure_client *client = connect_to(node);
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_call call = {.ttl_ms = TTL_MS, .items = items, .item_count = 1};
-    assert_int_equal(tenure_teardown_begin(client, &call, &teardown, &reply, NULL),
+    assert_int_equal(tenure_teardown_begin(client, &call, &teardown, &reply, nullptr),
                      TENURE_ERROR_NONE);
     assert_int_equal(fake_node_seen(node).requests, 3);
     assert_true(tenure_teardown_holds(teardown));
     tenure_reply_free(reply);
-    assert_int_equal(tenure_teardown_end(teardown, 0, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_teardown_end(teardown, 0, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(fake_node_seen(node).requests, 5);
     tenure_client_destroy(client);
     fake_node_stop(node, false);

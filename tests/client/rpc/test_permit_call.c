@@ -25,8 +25,8 @@ static enum status send_noted(void *ctx, int conn, struct slice bytes, uint64_t 
                               int cancel_fd)
 {
     assert_true(strlen(world.sent) + 1 < sizeof world.sent);
-    bool withdraws = memmem(bytes.base, bytes.len, "withdraw", 8) != NULL;
-    bool stays = memmem(bytes.base, bytes.len, "\xa4stay", 5) != NULL;
+    bool withdraws = memmem(bytes.base, bytes.len, "withdraw", 8) != nullptr;
+    bool stays = memmem(bytes.base, bytes.len, "\xa4stay", 5) != nullptr;
     world.sent[strlen(world.sent)] = (char)(withdraws ? 'w' : stays ? 's' : 'a');
     return io_system()->send(ctx, conn, bytes, deadline_ns, cancel_fd);
 }
@@ -114,10 +114,10 @@ UNIT(test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket)
                                                         .item_count = 1},
                                                .permits = &permit,
                                                .permit_count = 1};
-        struct tenure_client *client = NULL;
-        struct tenure_reply *reply = NULL;
-        assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
-        enum tenure_error error = tenure_acquire(client, &ask, &reply, NULL);
+        struct tenure_client *client = nullptr;
+        struct tenure_reply *reply = nullptr;
+        assert_int_equal(client_create_with(&io, &options, &client, nullptr), TENURE_ERROR_NONE);
+        enum tenure_error error = tenure_acquire(client, &ask, &reply, nullptr);
         assert_string_equal(world.sent, cases[i].sent);
         assert_string_equal(error == TENURE_ERROR_NONE
                                 ? tenure_outcome_name(reply->outcomes[0].kind)
@@ -129,7 +129,7 @@ UNIT(test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket)
             assert_string_equal(blocked.key, "slots");
             assert_true(blocked.used == 2 && blocked.limit == 3 && blocked.waiting == 4);
         } else {
-            assert_true(reply == NULL || !tenure_reply_blocked(reply, &blocked));
+            assert_true(reply == nullptr || !tenure_reply_blocked(reply, &blocked));
         }
         tenure_reply_free(reply);
         tenure_client_destroy(client);

@@ -37,7 +37,7 @@ static struct results run(const struct fake_step *steps, size_t count, uint64_t 
     static const struct tenure_item item = {.key = "box"};
     struct fake_node *node = fake_node_start(steps, count);
     const struct tenure_options options = {.socket = fake_node_path(node)};
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     struct pipeline_call calls[CALLS];
     struct results results = {0};
     for (unsigned i = 0; i < CALLS; i++) {
@@ -48,7 +48,7 @@ static struct results run(const struct fake_step *steps, size_t count, uint64_t 
                                             .items = &item,
                                             .item_count = 1}};
     }
-    assert_int_equal(tenure_client_create(&options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
     pipeline_run(client, calls, CALLS, on_done, &results);
     results.seen = fake_node_seen(node);
     tenure_client_destroy(client);

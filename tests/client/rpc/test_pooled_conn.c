@@ -8,8 +8,8 @@
 
 static int set_up(void **state)
 {
-    struct tenure_client *client = NULL;
-    assert_int_equal(tenure_client_create(NULL, &client, NULL), TENURE_ERROR_NONE);
+    struct tenure_client *client = nullptr;
+    assert_int_equal(tenure_client_create(nullptr, &client, nullptr), TENURE_ERROR_NONE);
     *state = client;
     return 0;
 }

@@ -40,8 +40,8 @@ static int wait_for(pid_t child)
 /* Runs as pid 1, and makes a child that is pid 1 of another namespace. */
 static int compare_owners(pid_t (*make_child)(void))
 {
-    struct tenure_client *client = NULL;
-    if (tenure_client_create(NULL, &client, NULL) != TENURE_ERROR_NONE) {
+    struct tenure_client *client = nullptr;
+    if (tenure_client_create(nullptr, &client, nullptr) != TENURE_ERROR_NONE) {
         return VERDICT_BROKEN;
     }
     const char *owner = tenure_client_owner(client);

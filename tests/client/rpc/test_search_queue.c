@@ -78,7 +78,7 @@ static unsigned refuse_for_a_second(unsigned address_count)
     return dial_count;
 }
 
-UNIT_WITH(test_search_queue__the_oldest_calls_search_first, set_up, NULL)
+UNIT_WITH(test_search_queue__the_oldest_calls_search_first, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_WAIT);
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
@@ -91,7 +91,7 @@ UNIT_WITH(test_search_queue__the_oldest_calls_search_first, set_up, NULL)
     assert_int_equal(crowd[AT_ONCE].state, SEARCH_WAITER_SEARCHING);
 }
 
-UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
+UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_CALL);
     unsigned first = refuse_for_a_second(3);
@@ -101,14 +101,14 @@ UNIT_WITH(test_search_queue__pauses_grow_and_end_with_an_answer, set_up, NULL)
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
 }
 
-UNIT_WITH(test_search_queue__more_addresses_mean_longer_pauses, set_up, NULL)
+UNIT_WITH(test_search_queue__more_addresses_mean_longer_pauses, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_CALL);
     (void)refuse_for_a_second(16);
     assert_int_equal(refuse_for_a_second(16), 16);
 }
 
-UNIT_WITH(test_search_queue__a_failure_from_before_an_answer_pauses_nobody, set_up, NULL)
+UNIT_WITH(test_search_queue__a_failure_from_before_an_answer_pauses_nobody, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_CALL);
     pass_ms(1);
@@ -118,7 +118,7 @@ UNIT_WITH(test_search_queue__a_failure_from_before_an_answer_pauses_nobody, set_
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
 }
 
-UNIT_WITH(test_search_queue__searches_that_hang_let_one_more_begin, set_up, NULL)
+UNIT_WITH(test_search_queue__searches_that_hang_let_one_more_begin, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_CALL);
     pass_ms(499);
@@ -127,7 +127,7 @@ UNIT_WITH(test_search_queue__searches_that_hang_let_one_more_begin, set_up, NULL
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE + 1);
 }
 
-UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up, NULL)
+UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up, nullptr)
 {
     find(100 * NS_PER_MS, 1);
     join_crowd(SEARCH_LANE_CALL);
@@ -139,7 +139,7 @@ UNIT_WITH(test_search_queue__a_far_node_gets_many_at_once_until_it_fails, set_up
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), AT_ONCE);
 }
 
-UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, NULL)
+UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_CALL);
     find(NEAR_NS, 1);
@@ -151,7 +151,7 @@ UNIT_WITH(test_search_queue__a_few_slow_answers_do_not_make_a_node_far, set_up, 
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 64);
 }
 
-UNIT_WITH(test_search_queue__no_lane_waits_behind_a_later_one, set_up, NULL)
+UNIT_WITH(test_search_queue__no_lane_waits_behind_a_later_one, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_WAIT);
     (void)refuse_for_a_second(3);
@@ -163,7 +163,7 @@ UNIT_WITH(test_search_queue__no_lane_waits_behind_a_later_one, set_up, NULL)
     assert_int_equal(renewal.state, SEARCH_WAITER_SEARCHING);
 }
 
-UNIT_WITH(test_search_queue__a_watch_lets_a_renewal_find_a_node_first, set_up, NULL)
+UNIT_WITH(test_search_queue__a_watch_lets_a_renewal_find_a_node_first, set_up, nullptr)
 {
     struct search_waiter renewal;
     join(&renewal, SEARCH_LANE_RENEWAL, now_ns);
@@ -174,7 +174,7 @@ UNIT_WITH(test_search_queue__a_watch_lets_a_renewal_find_a_node_first, set_up, N
     assert_int_equal(crowd[0].state, SEARCH_WAITER_SEARCHING);
 }
 
-UNIT_WITH(test_search_queue__an_idle_connection_goes_to_the_first_that_can_use_it, set_up, NULL)
+UNIT_WITH(test_search_queue__an_idle_connection_goes_to_the_first_that_can_use_it, set_up, nullptr)
 {
     assert_false(search_queue_give(&queue, 7, 0, now_ns));
     join_crowd(SEARCH_LANE_WAIT);
@@ -201,7 +201,7 @@ static void give_to_crowd(int count)
     }
 }
 
-UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, NULL)
+UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, nullptr)
 {
     give_to_crowd(127);
     pass_ms(399);
@@ -210,13 +210,14 @@ UNIT_WITH(test_search_queue__idle_connections_put_off_new_ones, set_up, NULL)
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 8);
 }
 
-UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set_up, NULL)
+UNIT_WITH(test_search_queue__a_client_that_stays_busy_gets_more_connections, set_up, nullptr)
 {
     give_to_crowd(128);
     assert_int_equal(count_in(SEARCH_WAITER_SEARCHING), 1);
 }
 
-UNIT_WITH(test_search_queue__slow_commits_get_more_connections_and_a_busy_node_none, set_up, NULL)
+UNIT_WITH(test_search_queue__slow_commits_get_more_connections_and_a_busy_node_none, set_up,
+          nullptr)
 {
     search_queue_note_write(&queue, 100 * NS_PER_MS);
     give_to_crowd(100);
@@ -245,13 +246,13 @@ static unsigned count_searches_beside_handovers(uint64_t pause_ms)
     return count_in(SEARCH_WAITER_SEARCHING);
 }
 
-UNIT_WITH(test_search_queue__waits_dial_only_if_their_queue_drains_slowly, set_up, NULL)
+UNIT_WITH(test_search_queue__waits_dial_only_if_their_queue_drains_slowly, set_up, nullptr)
 {
     assert_int_equal(count_searches_beside_handovers(5), 0);
     assert_in_range(count_searches_beside_handovers(20), 8, CROWD);
 }
 
-UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_up, NULL)
+UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_up, nullptr)
 {
     give_to_crowd(127);
     struct search_waiter wait;
@@ -259,7 +260,7 @@ UNIT_WITH(test_search_queue__connections_that_go_to_calls_put_off_no_wait, set_u
     assert_int_equal(wait.state, SEARCH_WAITER_SEARCHING);
 }
 
-UNIT_WITH(test_search_queue__idle_connections_put_off_nobody_who_cannot_use_them, set_up, NULL)
+UNIT_WITH(test_search_queue__idle_connections_put_off_nobody_who_cannot_use_them, set_up, nullptr)
 {
     give_to_crowd(127);
     struct search_waiter waiter = {.rank.lane = SEARCH_LANE_CALL};
@@ -267,7 +268,7 @@ UNIT_WITH(test_search_queue__idle_connections_put_off_nobody_who_cannot_use_them
     assert_int_equal(waiter.state, SEARCH_WAITER_SEARCHING);
 }
 
-UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up, NULL)
+UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_WAIT);
     struct search_waiter silent = {.rank = {SEARCH_LANE_WAIT, 20}, .silent_epoch = 1};
@@ -281,7 +282,7 @@ UNIT_WITH(test_search_queue__one_answer_replaces_the_silent_connections, set_up,
 }
 
 /* Finds grow with the crowd, so visiting each thread would cost the square of its size. */
-UNIT_WITH(test_search_queue__a_find_does_not_visit_the_crowd, set_up, NULL)
+UNIT_WITH(test_search_queue__a_find_does_not_visit_the_crowd, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_WAIT);
     struct search_waiter silent = {.rank.lane = SEARCH_LANE_WAIT, .silent_epoch = 1};
@@ -289,12 +290,12 @@ UNIT_WITH(test_search_queue__a_find_does_not_visit_the_crowd, set_up, NULL)
     search_queue_leave(&queue, &silent, now_ns);
     search_queue_join(&queue, &silent, now_ns);
     find(NEAR_NS, 1);
-    crowd[CROWD / 2].link.next = NULL; /* a walk would crash here */
+    crowd[CROWD / 2].link.next = nullptr; /* a walk would crash here */
     find(NEAR_NS, 1);
     assert_int_equal(count_in(SEARCH_WAITER_WAITING), CROWD - AT_ONCE);
 }
 
-UNIT_WITH(test_search_queue__a_refusal_counts_for_those_who_came_before_it, set_up, NULL)
+UNIT_WITH(test_search_queue__a_refusal_counts_for_those_who_came_before_it, set_up, nullptr)
 {
     join_crowd(SEARCH_LANE_CALL);
     pass_ms(1);
@@ -311,9 +312,9 @@ static void *pass_turn_on(void *ctx)
 {
     enum search_waiter_state got = search_queue_await(&queue, ctx, UINT64_MAX, (const int[2]){0});
     fork_lock_take(FORK_LOCK_REMOTE);
-    search_queue_leave(&queue, ctx, io_system()->now(NULL));
+    search_queue_leave(&queue, ctx, io_system()->now(nullptr));
     fork_lock_release(FORK_LOCK_REMOTE);
-    return got == SEARCH_WAITER_SEARCHING ? ctx : NULL;
+    return got == SEARCH_WAITER_SEARCHING ? ctx : nullptr;
 }
 
 static bool is_asleep(const struct search_waiter *waiter)
@@ -324,24 +325,24 @@ static bool is_asleep(const struct search_waiter *waiter)
     return asleep;
 }
 
-UNIT_WITH(test_search_queue__each_sleeping_thread_is_woken_for_its_turn, set_up, NULL)
+UNIT_WITH(test_search_queue__each_sleeping_thread_is_woken_for_its_turn, set_up, nullptr)
 {
     pthread_t threads[100];
-    now_ns = io_system()->now(NULL);
+    now_ns = io_system()->now(nullptr);
     for (unsigned i = 0; i < 100; i++) {
         join(&crowd[i], SEARCH_LANE_CALL, i);
     }
     for (unsigned i = AT_ONCE; i < 100; i++) {
-        assert_int_equal(pthread_create(&threads[i], NULL, pass_turn_on, &crowd[i]), 0);
+        assert_int_equal(pthread_create(&threads[i], nullptr, pass_turn_on, &crowd[i]), 0);
         while (!is_asleep(&crowd[i])) {
-            (void)poll(NULL, 0, 1);
+            (void)poll(nullptr, 0, 1);
         }
     }
     for (unsigned i = 0; i < AT_ONCE; i++) {
         assert_non_null(pass_turn_on(&crowd[i]));
     }
     for (unsigned i = AT_ONCE; i < 100; i++) {
-        void *result = NULL;
+        void *result = nullptr;
         assert_int_equal(pthread_join(threads[i], &result), 0);
         assert_non_null(result);
     }

@@ -30,7 +30,8 @@ static void make_certificate(void)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");
     X509 *certificate = X509_new();
-    X509_EXTENSION *name = X509V3_EXT_conf_nid(NULL, NULL, NID_subject_alt_name, "IP:127.0.0.1");
+    X509_EXTENSION *name =
+        X509V3_EXT_conf_nid(nullptr, nullptr, NID_subject_alt_name, "IP:127.0.0.1");
     BIO *file = BIO_new_fd(bed.ca_fd, BIO_NOCLOSE);
     assert_true(
         X509_set_version(certificate, X509_VERSION_3) &&
@@ -64,7 +65,7 @@ static int set_up(void **state)
     (void)snprintf(url, sizeof url,
                    "tenure://127.0.0.1:%u?token_file=/proc/self/fd/%d&ca_file=/proc/self/fd/%d",
                    (unsigned)ntohs(address.sin_port), bed.token_fd, bed.ca_fd);
-    const char *rule = NULL;
+    const char *rule = nullptr;
     bed.remote = remote_create(url, &rule);
     assert_non_null(bed.remote);
     return 0;
@@ -74,7 +75,7 @@ static int tear_down(void **state)
 {
     (void)state;
     for (unsigned conn = 0; conn < bed.remote->link_cap; conn++) {
-        if (bed.remote->links[conn] != NULL) {
+        if (bed.remote->links[conn] != nullptr) {
             remote_conn_destroy(remote_detach(bed.remote, (int)conn));
         }
     }
@@ -111,7 +112,7 @@ static void *connect_once(void *out_conn)
 {
     const struct remote_need need = {.deadline_ns = UINT64_MAX};
     CHECK(remote_connect(bed.remote, &need, out_conn) == STATUS_OK);
-    return NULL;
+    return nullptr;
 }
 
 /* Opens a connection. The node of `silenced`, unless that is NULL, becomes silent meanwhile. */
@@ -119,13 +120,13 @@ static struct remote_link *open_link(const struct remote_link *silenced)
 {
     pthread_t thread;
     int conn = -1;
-    assert_int_equal(pthread_create(&thread, NULL, connect_once, &conn), 0);
-    int fd = accept(bed.listener, NULL, NULL);
-    if (silenced != NULL) {
+    assert_int_equal(pthread_create(&thread, nullptr, connect_once, &conn), 0);
+    int fd = accept(bed.listener, nullptr, nullptr);
+    if (silenced != nullptr) {
         remote_suspect(bed.remote, silenced->epoch);
     }
     assert_true(answer_login(fd, "first", true));
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(pthread_join(thread, nullptr), 0);
     assert_int_equal(close(fd), 0);
     return remote_link_of(bed.remote, conn);
 }
@@ -133,14 +134,14 @@ static struct remote_link *open_link(const struct remote_link *silenced)
 /* A growing pool always has such searches, so each call that times out would retire the pool. */
 UNIT_WITH(test_silent_node__a_search_from_before_the_silence_retires_nothing, set_up, tear_down)
 {
-    const struct remote_link *first = open_link(NULL);
+    const struct remote_link *first = open_link(nullptr);
     (void)open_link(first);
     assert_true(remote_is_current(bed.remote, first));
 }
 
 UNIT_WITH(test_silent_node__a_later_search_retires_its_connections, set_up, tear_down)
 {
-    const struct remote_link *first = open_link(NULL);
+    const struct remote_link *first = open_link(nullptr);
     remote_suspect(bed.remote, first->epoch);
     const struct remote_link *second = open_link(first);
     assert_false(remote_is_current(bed.remote, first));
@@ -150,26 +151,26 @@ UNIT_WITH(test_silent_node__a_later_search_retires_its_connections, set_up, tear
 static void *connect_for_call(void *out_status)
 {
     const struct remote_need need = {.deadline_ns = UINT64_MAX,
-                                     .refused_ns = bed.may_repeat ? NULL : &bed.refused_ns};
+                                     .refused_ns = bed.may_repeat ? nullptr : &bed.refused_ns};
     int conn = -1;
     *(enum status *)out_status = remote_connect(bed.remote, &need, &conn);
-    return NULL;
+    return nullptr;
 }
 
 /* Returns how a call's search ends that reaches only `node_id`, which has no leader. Meanwhile the
  * client's first connection learns whether its own node has one. */
 static enum status search_leaderless(const char *node_id, bool first_has_leader)
 {
-    struct remote_link *first = open_link(NULL);
+    struct remote_link *first = open_link(nullptr);
     pthread_t thread;
     enum status st = STATUS_OK;
-    assert_int_equal(pthread_create(&thread, NULL, connect_for_call, &st), 0);
-    int fd = accept(bed.listener, NULL, NULL);
-    first->conn->heard_ns = io_system()->now(NULL);
+    assert_int_equal(pthread_create(&thread, nullptr, connect_for_call, &st), 0);
+    int fd = accept(bed.listener, nullptr, nullptr);
+    first->conn->heard_ns = io_system()->now(nullptr);
     remote_note_leader(bed.remote, first, first_has_leader);
     assert_int_equal(shutdown(bed.listener, SHUT_RDWR), 0); /* it refuses the further dials */
     assert_true(answer_login(fd, node_id, false));
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(pthread_join(thread, nullptr), 0);
     assert_int_equal(close(fd), 0);
     return st;
 }
@@ -198,18 +199,18 @@ UNIT_WITH(test_silent_node__a_call_falls_back_if_it_can_be_repeated, set_up, tea
 /* Its searches need not be wide: a call with three addresses could miss a distant node for ever. */
 UNIT_WITH(test_silent_node__a_call_falls_back_a_second_after_its_first_refusal, set_up, tear_down)
 {
-    bed.refused_ns = io_system()->now(NULL) - NS_PER_S;
+    bed.refused_ns = io_system()->now(nullptr) - NS_PER_S;
     assert_int_equal(search_leaderless("second", true), STATUS_OK);
 }
 
 static void *connect_until_fallback(void *unused)
 {
-    const struct remote_need need = {.deadline_ns = io_system()->now(NULL) + 60 * NS_PER_S,
+    const struct remote_need need = {.deadline_ns = io_system()->now(nullptr) + 60 * NS_PER_S,
                                      .refused_ns = &bed.refused_ns};
     int conn = -1;
     while (remote_connect(bed.remote, &need, &conn) != STATUS_OK) {
-        CHECK(io_system()->now(NULL) < need.deadline_ns);
-        (void)poll(NULL, 0, 100);
+        CHECK(io_system()->now(nullptr) < need.deadline_ns);
+        (void)poll(nullptr, 0, 100);
     }
     return unused;
 }
@@ -218,14 +219,14 @@ static void *connect_until_fallback(void *unused)
 UNIT_WITH(test_silent_node__a_call_falls_back_before_it_uses_up_wide_searches, set_up, tear_down)
 {
     (void)signal(SIGPIPE, SIG_IGN);
-    struct remote_link *first = open_link(NULL);
+    struct remote_link *first = open_link(nullptr);
     pthread_t thread;
-    assert_int_equal(pthread_create(&thread, NULL, connect_until_fallback, NULL), 0);
-    while (pthread_tryjoin_np(thread, NULL) != 0) {
-        first->conn->heard_ns = io_system()->now(NULL);
+    assert_int_equal(pthread_create(&thread, nullptr, connect_until_fallback, nullptr), 0);
+    while (pthread_tryjoin_np(thread, nullptr) != 0) {
+        first->conn->heard_ns = io_system()->now(nullptr);
         remote_note_leader(bed.remote, first, true);
         if (poll(&(struct pollfd){.fd = bed.listener, .events = POLLIN}, 1, 50) == 1) {
-            int fd = accept(bed.listener, NULL, NULL);
+            int fd = accept(bed.listener, nullptr, nullptr);
             const struct timeval limit = {.tv_sec = 1}; /* The search may have ended. */
             assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit), 0);
             (void)answer_login(fd, "second", false);

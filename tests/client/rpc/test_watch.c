@@ -47,8 +47,9 @@ static struct bed start(const struct fake_step *steps, size_t count,
 {
     struct bed bed = {.node = fake_node_start(steps, count)};
     const struct tenure_options here = {.socket = fake_node_path(bed.node)};
-    assert_int_equal(tenure_client_create(&here, &bed.client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_watch_create(bed.client, options, &bed.watch, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_client_create(&here, &bed.client, nullptr), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_watch_create(bed.client, options, &bed.watch, nullptr),
+                     TENURE_ERROR_NONE);
     return bed;
 }
 
@@ -61,8 +62,9 @@ static void stop(struct bed *bed)
 
 static const struct tenure_change *next(struct bed *bed, uint64_t deadline_ms)
 {
-    const struct tenure_change *change = NULL;
-    assert_int_equal(tenure_watch_next(bed->watch, deadline_ms, &change, NULL), TENURE_ERROR_NONE);
+    const struct tenure_change *change = nullptr;
+    assert_int_equal(tenure_watch_next(bed->watch, deadline_ms, &change, nullptr),
+                     TENURE_ERROR_NONE);
     return change;
 }
 
@@ -71,8 +73,9 @@ static void expect(struct bed *bed, const char *key)
 {
     const struct tenure_change *change = next(bed, LONG_MS);
     assert_non_null(change);
-    assert_int_equal(change->kind, key != NULL ? TENURE_CHANGE_GRANTED : TENURE_CHANGE_LIST_AGAIN);
-    assert_true(key == NULL || strcmp(change->key, key) == 0);
+    assert_int_equal(change->kind,
+                     key != nullptr ? TENURE_CHANGE_GRANTED : TENURE_CHANGE_LIST_AGAIN);
+    assert_true(key == nullptr || strcmp(change->key, key) == 0);
 }
 
 UNIT(test_watch__a_change_arrives_with_everything)
@@ -88,7 +91,7 @@ UNIT(test_watch__a_change_arrives_with_everything)
     const struct fake_step step = STEP(CHANGES, taken, "\x01\xfe");
     struct bed bed = start(&step, 1, &(struct tenure_watch_options){.prefix = "sbx-"});
     assert_null(tenure_watch_resume(bed.watch));
-    expect(&bed, NULL);
+    expect(&bed, nullptr);
     const struct tenure_change *change = next(&bed, LONG_MS);
     assert_non_null(change);
     assert_int_equal(change->kind, TENURE_CHANGE_TRANSFERRED);
@@ -116,8 +119,8 @@ UNIT(test_watch__a_lost_connection_costs_nothing)
         {.kind = FAKE_STEP_REFUSE_ALL},
         STEP(CHANGES, second, "r2"),
     };
-    struct bed bed = start(steps, 6, NULL);
-    expect(&bed, NULL);
+    struct bed bed = start(steps, 6, nullptr);
+    expect(&bed, nullptr);
     expect(&bed, "k1");
     expect(&bed, "k2");
     struct fake_seen seen = fake_node_seen(bed.node);
@@ -133,10 +136,10 @@ UNIT(test_watch__what_was_missed_is_to_be_listed)
         {.kind = FAKE_STEP_ANSWER, .reply = {.list_again = true}},
         STEP(CHANGES, second, "r2"),
     };
-    struct bed bed = start(steps, 3, NULL);
-    expect(&bed, NULL);
+    struct bed bed = start(steps, 3, nullptr);
+    expect(&bed, nullptr);
     expect(&bed, "k1");
-    expect(&bed, NULL);
+    expect(&bed, nullptr);
     expect(&bed, "k2");
     struct fake_seen seen = fake_node_seen(bed.node);
     assert_string_equal(seen.from, "");
@@ -149,7 +152,7 @@ UNIT(test_watch__a_quiet_stream_is_no_error)
 {
     const struct tenure_watch_options options = {.cancel_fd = eventfd(0, EFD_CLOEXEC)};
     struct bed bed = start(&quiet, 1, &options);
-    expect(&bed, NULL);
+    expect(&bed, nullptr);
     assert_null(next(&bed, SHORT_MS));
     assert_null(next(&bed, SHORT_MS));
     assert_int_equal(fake_node_seen(bed.node).requests, 1);
@@ -164,14 +167,14 @@ UNIT(test_watch__a_quiet_stream_is_no_error)
 UNIT(test_watch__an_absent_node_is_unavailable_until_it_comes)
 {
     const struct fake_step step = STEP(CHANGES, second, "r2");
-    struct bed bed = start(&quiet, 1, NULL);
-    expect(&bed, NULL);
+    struct bed bed = start(&quiet, 1, nullptr);
+    expect(&bed, nullptr);
     char path[160];
     (void)snprintf(path, sizeof path, "%s", fake_node_path(bed.node));
     fake_node_stop(bed.node, true);
-    const struct tenure_change *change = NULL;
+    const struct tenure_change *change = nullptr;
     struct tenure_failure failure;
-    (void)tenure_watch_next(bed.watch, SHORT_MS, &change, NULL); /* in which the stream ends */
+    (void)tenure_watch_next(bed.watch, SHORT_MS, &change, nullptr); /* in which the stream ends */
     for (int i = 0; i < 2; i++) {
         assert_int_equal(tenure_watch_next(bed.watch, SHORT_MS, &change, &failure),
                          TENURE_ERROR_UNAVAILABLE);
@@ -190,12 +193,13 @@ UNIT(test_watch__a_break_at_the_end_of_a_call_is_no_outage)
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_CHANGES_CLOSE, .changes = {.resume = TEXT("q")}, .delay_ms = 500},
         {.kind = FAKE_STEP_SILENCE}};
-    struct bed bed = start(steps, 2, NULL);
-    expect(&bed, NULL);
+    struct bed bed = start(steps, 2, nullptr);
+    expect(&bed, nullptr);
     assert_null(next(&bed, 1000));
     assert_int_equal(fake_node_seen(bed.node).requests, 2);
-    const struct tenure_change *change = NULL;
-    assert_int_equal(tenure_watch_next(bed.watch, 1000, &change, NULL), TENURE_ERROR_UNAVAILABLE);
+    const struct tenure_change *change = nullptr;
+    assert_int_equal(tenure_watch_next(bed.watch, 1000, &change, nullptr),
+                     TENURE_ERROR_UNAVAILABLE);
     stop(&bed);
 }
 
@@ -204,12 +208,12 @@ UNIT(test_watch__a_node_with_too_many_streams_is_left_alone)
 {
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_OVERLOADED}}, quiet};
-    struct bed bed = start(steps, 2, NULL);
-    const struct tenure_change *change = NULL;
-    assert_int_equal(tenure_watch_next(bed.watch, 10 * SHORT_MS, &change, NULL),
+    struct bed bed = start(steps, 2, nullptr);
+    const struct tenure_change *change = nullptr;
+    assert_int_equal(tenure_watch_next(bed.watch, 10 * SHORT_MS, &change, nullptr),
                      TENURE_ERROR_UNAVAILABLE);
     assert_int_equal(fake_node_seen(bed.node).requests, 1);
-    expect(&bed, NULL);
+    expect(&bed, nullptr);
     stop(&bed);
 }
 
@@ -219,15 +223,15 @@ UNIT(test_watch__what_no_node_shows_is_told_at_once)
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_INCOMPATIBLE}},
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},
         quiet};
-    struct bed bed = start(steps, 3, NULL);
-    const struct tenure_change *change = NULL;
+    struct bed bed = start(steps, 3, nullptr);
+    const struct tenure_change *change = nullptr;
     uint64_t began_ns = tenure_now_ns();
-    assert_int_equal(tenure_watch_next(bed.watch, LONG_MS, &change, NULL),
+    assert_int_equal(tenure_watch_next(bed.watch, LONG_MS, &change, nullptr),
                      TENURE_ERROR_INCOMPATIBLE);
-    assert_int_equal(tenure_watch_next(bed.watch, LONG_MS, &change, NULL),
+    assert_int_equal(tenure_watch_next(bed.watch, LONG_MS, &change, nullptr),
                      TENURE_ERROR_UNAVAILABLE);
     assert_true(tenure_now_ns() - began_ns < LONG_MS / 2 * NS_PER_MS);
-    expect(&bed, NULL); /* and yet it goes on */
+    expect(&bed, nullptr); /* and yet it goes on */
     stop(&bed);
 }
 
@@ -248,7 +252,7 @@ UNIT(test_watch__a_later_watch_goes_on)
         {{.key = "k", .prefix = "k"}, "prefix"},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        struct tenure_watch *watch = NULL;
+        struct tenure_watch *watch = nullptr;
         struct tenure_failure failure;
         assert_int_equal(tenure_watch_create(bed.client, &rows[i].options, &watch, &failure),
                          TENURE_ERROR_INVALID);
@@ -262,13 +266,13 @@ UNIT(test_watch__a_child_goes_on_by_itself)
 {
     const struct fake_step steps[] = {quiet, STEP(CHANGES, first, "r1"),
                                       STEP(CHANGES, second, "r2")};
-    struct bed bed = start(steps, 3, NULL);
-    expect(&bed, NULL);
+    struct bed bed = start(steps, 3, nullptr);
+    expect(&bed, nullptr);
     pid_t child = fork();
     if (child == 0) {
-        const struct tenure_change *change = NULL;
-        (void)tenure_watch_next(bed.watch, LONG_MS, &change, NULL);
-        bool seen = change != NULL && strcmp(change->key, "k1") == 0;
+        const struct tenure_change *change = nullptr;
+        (void)tenure_watch_next(bed.watch, LONG_MS, &change, nullptr);
+        bool seen = change != nullptr && strcmp(change->key, "k1") == 0;
         tenure_watch_destroy(bed.watch);
         _exit(seen ? 0 : 1);
     }

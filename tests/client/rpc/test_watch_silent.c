@@ -94,7 +94,7 @@ struct bed {
 static int set_up(void **state)
 {
     struct bed *bed = calloc(1, sizeof *bed);
-    CHECK(bed != NULL);
+    CHECK(bed != nullptr);
     bed->far = (struct far_end){.now_ns = NS_PER_S, .decoder = proto_decoder_create()};
     buf_init(&bed->far.said, MESSAGE_LEN_MAX);
     bed->io = (struct io){.ctx = &bed->far,
@@ -104,10 +104,12 @@ static int set_up(void **state)
                           .close = far_close,
                           .now = far_now,
                           .await = far_await};
-    const struct tenure_change *change = NULL;
-    assert_int_equal(client_create_with(&bed->io, NULL, &bed->client, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_watch_create(bed->client, NULL, &bed->watch, NULL), TENURE_ERROR_NONE);
-    assert_int_equal(tenure_watch_next(bed->watch, CALL_MS, &change, NULL), TENURE_ERROR_NONE);
+    const struct tenure_change *change = nullptr;
+    assert_int_equal(client_create_with(&bed->io, nullptr, &bed->client, nullptr),
+                     TENURE_ERROR_NONE);
+    assert_int_equal(tenure_watch_create(bed->client, nullptr, &bed->watch, nullptr),
+                     TENURE_ERROR_NONE);
+    assert_int_equal(tenure_watch_next(bed->watch, CALL_MS, &change, nullptr), TENURE_ERROR_NONE);
     assert_int_equal(change->kind, TENURE_CHANGE_LIST_AGAIN);
     *state = bed;
     return 0;
@@ -126,8 +128,8 @@ static int tear_down(void **state)
 
 static enum tenure_error next(struct bed *bed)
 {
-    const struct tenure_change *change = NULL;
-    enum tenure_error error = tenure_watch_next(bed->watch, CALL_MS, &change, NULL);
+    const struct tenure_change *change = nullptr;
+    enum tenure_error error = tenure_watch_next(bed->watch, CALL_MS, &change, nullptr);
     assert_null(change);
     return error;
 }

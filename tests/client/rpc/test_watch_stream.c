@@ -23,7 +23,7 @@ struct bed {
 static int set_up(void **state)
 {
     struct bed *bed = calloc(1, sizeof *bed);
-    CHECK(bed != NULL);
+    CHECK(bed != nullptr);
     buf_init(&bed->request, MESSAGE_LEN_MAX);
     watch_stream_init(&bed->watching, &(struct proto_request){.prefix = TEXT("k")},
                       (struct slice){0});
@@ -112,7 +112,7 @@ UNIT_WITH(test_watch_stream__it_resumes_behind_what_was_given_away, set_up, tear
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 0), CHANGE("k2", 6, 0)};
     (void)ask(bed);
-    hear(bed, "at 4", NULL, 0);
+    hear(bed, "at 4", nullptr, 0);
     expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     hear(bed, "at 7", changes, 2);
     expect_change(bed, "k1", 5);
@@ -147,7 +147,7 @@ UNIT_WITH(test_watch_stream__changes_may_have_one_position, set_up, tear_down)
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 9), CHANGE("k2", 5, 9), CHANGE("k3", 5, 9)};
     (void)ask(bed);
-    hear(bed, "at 5", NULL, 0);
+    hear(bed, "at 5", nullptr, 0);
     expect(bed, WATCH_STREAM_STEP_LIST_AGAIN);
     hear(bed, "at 6", changes, 3);
     expect_change(bed, "k1", 5);

@@ -17,7 +17,7 @@ static unsigned long records;
 
 void journal_open(const char *path)
 {
-    if (path != NULL) {
+    if (path != nullptr) {
         journal_fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     }
 }
@@ -48,7 +48,7 @@ void journal_put(const struct journal_record *record)
     char head[HEAD_LEN_MAX];
     int len = snprintf(head, sizeof head, "%c %lu %lu %lu %lu %s\n", record->kind,
                        record->numbers[0], record->numbers[1], record->numbers[2],
-                       record->numbers[3], record->path != NULL ? record->path : "");
+                       record->numbers[3], record->path != nullptr ? record->path : "");
     struct iovec parts[2] = {
         {.iov_base = head, .iov_len = (size_t)len},
         {.iov_base = (void *)(uintptr_t)record->bytes, .iov_len = record->len},

@@ -130,7 +130,7 @@ static void read_fault(const char *text)
     char kind[16] = "";
     char call[48] = "";
     char lasts = ' ';
-    if (text == NULL ||
+    if (text == nullptr ||
         (sscanf(text, "%15[a-z]/%47[a-z,]@%lu%c", kind, call, &fault_at, &lasts) < 3 &&
          sscanf(text, "%15[a-z]@%lu%c", kind, &fault_at, &lasts) < 2)) {
         return;
@@ -142,7 +142,7 @@ static void read_fault(const char *text)
         }
     }
     for (size_t idx = 0; idx < sizeof call_names / sizeof call_names[0]; idx++) {
-        if (call[0] != '\0' && strstr(call, call_names[idx]) == NULL) {
+        if (call[0] != '\0' && strstr(call, call_names[idx]) == nullptr) {
             fault_calls &= ~(1u << idx);
         }
     }
@@ -152,7 +152,7 @@ static void read_fault(const char *text)
 static int open_report(const char *variable)
 {
     const char *path = getenv(variable);
-    return path == NULL ? -1 : NEXT(open)(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    return path == nullptr ? -1 : NEXT(open)(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
 }
 
 __attribute__((constructor)) static void read_environment(void)
@@ -160,12 +160,12 @@ __attribute__((constructor)) static void read_environment(void)
     folder = getenv("TRAP_FOLDER");
     switch_path = getenv("TRAP_SWITCH");
     journal_open(getenv("TRAP_JOURNAL"));
-    atomic_store(&awake, getenv("TRAP_FROM") == NULL);
+    atomic_store(&awake, getenv("TRAP_FROM") == nullptr);
     only = getenv("TRAP_ONLY");
     count_fd = open_report("TRAP_COUNT");
     hits_fd = open_report("TRAP_HITS");
     const char *wait = getenv("TRAP_STALL_MS");
-    stall_ms = wait == NULL ? ULONG_MAX : strtoul(wait, NULL, 10);
+    stall_ms = wait == nullptr ? ULONG_MAX : strtoul(wait, nullptr, 10);
     read_fault(getenv("TRAP_FAULT"));
 }
 
@@ -175,8 +175,8 @@ __attribute__((constructor)) static void read_environment(void)
 static int choose(unsigned call, const char *place)
 {
     if ((fault_calls & call) == 0 || !atomic_load(&awake) ||
-        (only != NULL && fnmatch(only, place, FNM_EXTMATCH) != 0) ||
-        (switch_path != NULL && access(switch_path, F_OK) != 0)) {
+        (only != nullptr && fnmatch(only, place, FNM_EXTMATCH) != 0) ||
+        (switch_path != nullptr && access(switch_path, F_OK) != 0)) {
         return OUTCOME_DONE;
     }
     unsigned long number = atomic_fetch_add(&counted, 1) + 1;
@@ -194,10 +194,10 @@ static void stall(void)
 {
     const struct timespec pause = {.tv_nsec = 5000000};
     for (unsigned long ms = 0; ms < stall_ms; ms += 5) {
-        if (switch_path != NULL && access(switch_path, F_OK) != 0) {
+        if (switch_path != nullptr && access(switch_path, F_OK) != 0) {
             return;
         }
-        (void)nanosleep(&pause, NULL);
+        (void)nanosleep(&pause, nullptr);
     }
 }
 
@@ -229,9 +229,9 @@ static bool fails(unsigned call, const char *place)
 /* The path relative to the data directory, "" for that itself; NULL: it lies elsewhere. */
 static const char *inside(const char *path)
 {
-    size_t len = folder == NULL ? 0 : strlen(folder);
+    size_t len = folder == nullptr ? 0 : strlen(folder);
     if (len == 0 || strncmp(path, folder, len) != 0 || (path[len] != '/' && path[len] != '\0')) {
-        return NULL;
+        return nullptr;
     }
     return path[len] == '/' ? path + len + 1 : path + len;
 }
@@ -241,7 +241,7 @@ static const char *place_of(int fd, char out_path[PATH_MAX])
 {
     char link[32];
     (void)snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    ssize_t len = folder == NULL ? -1 : readlink(link, out_path, PATH_MAX - 1);
+    ssize_t len = folder == nullptr ? -1 : readlink(link, out_path, PATH_MAX - 1);
     out_path[len < 0 ? 0 : len] = '\0';
     return inside(out_path);
 }
@@ -250,7 +250,7 @@ static const char *place_of(int fd, char out_path[PATH_MAX])
 static const char *place_at(int at, const char *path, char out_path[PATH_MAX])
 {
     size_t len = 0;
-    if (path[0] != '/' && at != AT_FDCWD && place_of(at, out_path) != NULL) {
+    if (path[0] != '/' && at != AT_FDCWD && place_of(at, out_path) != nullptr) {
         len = strlen(out_path);
         out_path[len++] = '/';
     }
@@ -267,7 +267,7 @@ static unsigned long inode_of(int fd)
 static bool is_socket(int fd)
 {
     struct stat info;
-    return folder != NULL && fstat(fd, &info) == 0 && S_ISSOCK(info.st_mode);
+    return folder != nullptr && fstat(fd, &info) == 0 && S_ISSOCK(info.st_mode);
 }
 
 /* One record; the lock is held. */
@@ -279,14 +279,14 @@ static int open_at(int at, const char *path, int flags, mode_t mode)
 {
     char full[PATH_MAX];
     const char *place = place_at(at, path, full);
-    if (place != NULL && (flags & O_CREAT) == 0 && fails(CALL_OPEN, place)) {
+    if (place != nullptr && (flags & O_CREAT) == 0 && fails(CALL_OPEN, place)) {
         return -1;
     }
-    if (place == NULL || (flags & O_ACCMODE) == O_RDONLY) {
+    if (place == nullptr || (flags & O_ACCMODE) == O_RDONLY) {
         return NEXT(openat)(at, path, flags, mode);
     }
     const char *from = getenv("TRAP_FROM");
-    if (from != NULL && strcmp(strrchr(full, '/') + 1, from) == 0) {
+    if (from != nullptr && strcmp(strrchr(full, '/') + 1, from) == 0) {
         atomic_store(&awake, true);
     }
     bool nameless = (flags & O_TMPFILE) == O_TMPFILE;
@@ -297,7 +297,7 @@ static int open_at(int at, const char *path, int flags, mode_t mode)
     bool made = nameless || NEXT(access)(full, F_OK) != 0;
     int fd = NEXT(openat)(at, path, flags, mode);
     if (fd >= 0 && made) {
-        PUT(.kind = 'c', .numbers = {inode_of(fd)}, .path = nameless ? NULL : place);
+        PUT(.kind = 'c', .numbers = {inode_of(fd)}, .path = nameless ? nullptr : place);
     } else if (fd >= 0 && (flags & O_TRUNC) != 0) {
         PUT(.kind = 'x', .numbers = {inode_of(fd)});
     }
@@ -334,7 +334,7 @@ static int rename_at(int from_at, const char *from, int to_at, const char *to)
     char full_to[PATH_MAX];
     const char *old = place_at(from_at, from, full_from);
     const char *new = place_at(to_at, to, full_to);
-    if (old == NULL || new == NULL) {
+    if (old == nullptr || new == nullptr) {
         return NEXT(renameat)(from_at, from, to_at, to);
     }
     if (fails(CALL_NAME, new)) {
@@ -355,11 +355,11 @@ static int remove_at(int at, const char *path, int flags)
 {
     char full[PATH_MAX];
     const char *place = place_at(at, path, full);
-    if (place == NULL) {
+    if (place == nullptr) {
         return NEXT(unlinkat)(at, path, flags);
     }
     const char *kept = getenv("TRAP_KEEP");
-    if (kept != NULL && strstr(place, kept) != NULL) {
+    if (kept != nullptr && strstr(place, kept) != nullptr) {
         errno = EPERM;
         return -1;
     }
@@ -379,12 +379,12 @@ static int make_dir_at(int at, const char *path, mode_t mode)
 {
     char full[PATH_MAX];
     const char *place = place_at(at, path, full);
-    if (place != NULL && fails(CALL_MAKE, place)) {
+    if (place != nullptr && fails(CALL_MAKE, place)) {
         return -1;
     }
     journal_lock();
     int code = NEXT(mkdirat)(at, path, mode);
-    if (code == 0 && place != NULL) {
+    if (code == 0 && place != nullptr) {
         PUT(.kind = 'm', .path = place);
     }
     journal_unlock();
@@ -395,7 +395,7 @@ TRAP int linkat(int from_at, const char *from, int to_at, const char *to, int fl
 {
     char full[PATH_MAX];
     const char *place = place_at(to_at, to, full);
-    if (place == NULL) {
+    if (place == nullptr) {
         return NEXT(linkat)(from_at, from, to_at, to, flags);
     }
     if (fails(CALL_NAME, place)) {
@@ -419,7 +419,7 @@ static ssize_t write_at(int fd, const void *bytes, size_t len, off64_t at, bool 
 {
     char full[PATH_MAX];
     int outcome = OUTCOME_DONE;
-    bool ours = place_of(fd, full) != NULL;
+    bool ours = place_of(fd, full) != nullptr;
     if (ours) {
         outcome = suffer(choose(CALL_WRITE, inside(full)));
     }
@@ -471,7 +471,7 @@ static void say(int fd)
 TRAP ssize_t write(int fd, const void *bytes, size_t len)
 {
     char full[PATH_MAX];
-    if (place_of(fd, full) != NULL) {
+    if (place_of(fd, full) != nullptr) {
         return write_at(fd, bytes, len, 0, true);
     }
     say(fd);
@@ -488,7 +488,7 @@ static int sync_file(int fd, int (*sync)(int fd))
 {
     char full[PATH_MAX];
     const char *place = place_of(fd, full);
-    if (place == NULL) {
+    if (place == nullptr) {
         return sync(fd);
     }
     if (fails(CALL_SYNC, place)) {
@@ -511,7 +511,7 @@ static int sync_file(int fd, int (*sync)(int fd))
 static int cut(int fd, off64_t len)
 {
     char full[PATH_MAX];
-    bool ours = place_of(fd, full) != NULL;
+    bool ours = place_of(fd, full) != nullptr;
     if (ours && fails(CALL_CUT, inside(full))) {
         return -1;
     }
@@ -528,7 +528,7 @@ static int cut(int fd, off64_t len)
 static int allocate(int fd, off64_t at, off64_t len)
 {
     char full[PATH_MAX];
-    bool ours = place_of(fd, full) != NULL;
+    bool ours = place_of(fd, full) != nullptr;
     int outcome = ours ? suffer(choose(CALL_ROOM, inside(full))) : OUTCOME_DONE;
     if (outcome > 0) {
         return outcome;
@@ -547,15 +547,15 @@ static int allocate(int fd, off64_t at, off64_t len)
 static bool read_fails(int fd)
 {
     char full[PATH_MAX];
-    const char *place = (fault_calls & CALL_READ) != 0 ? place_of(fd, full) : NULL;
-    return place != NULL && fails(CALL_READ, place);
+    const char *place = (fault_calls & CALL_READ) != 0 ? place_of(fd, full) : nullptr;
+    return place != nullptr && fails(CALL_READ, place);
 }
 
 static bool look_fails(unsigned call, int at, const char *path)
 {
     char full[PATH_MAX];
-    const char *place = (fault_calls & call) != 0 ? place_at(at, path, full) : NULL;
-    return place != NULL && fails(call, place);
+    const char *place = (fault_calls & call) != 0 ? place_at(at, path, full) : nullptr;
+    return place != nullptr && fails(call, place);
 }
 
 /* --- the log ---------------------------------------------------------------------------------- */
@@ -579,7 +579,7 @@ static void log_ended(const void *write, bool done, int flags)
 TRAP int io_uring_queue_init(unsigned entries, struct io_uring *ring, unsigned flags)
 {
     const char *allowed = getenv("TRAP_RING");
-    if (allowed != NULL && strcmp(allowed, "refused") == 0) {
+    if (allowed != nullptr && strcmp(allowed, "refused") == 0) {
         return -EPERM;
     }
     return NEXT(io_uring_queue_init)(entries, ring, flags);
@@ -624,11 +624,11 @@ TRAP int io_uring_wait_cqes(struct io_uring *ring, struct io_uring_cqe **out_don
 /* Libraft's probe of the file system is the only one that may not wait. */
 static ssize_t write_log(int fd, const struct iovec *parts, int count, off64_t at, int flags)
 {
-    if (folder == NULL || (flags & RWF_NOWAIT) != 0) {
+    if (folder == nullptr || (flags & RWF_NOWAIT) != 0) {
         return NEXT(pwritev64v2)(fd, parts, count, at, flags);
     }
     const struct iovec *expected = parts;
-    bool was_held = atomic_compare_exchange_strong(&held, &expected, NULL);
+    bool was_held = atomic_compare_exchange_strong(&held, &expected, nullptr);
     int outcome = was_held ? held_outcome : choose(CALL_LOG, LOG_PLACE);
     outcome = suffer(outcome);
     while (outcome == OUTCOME_LOSE) {
@@ -662,7 +662,7 @@ TRAP long syscall(long number, ...)
         given[i] = va_arg(arguments, long);
     }
     va_end(arguments);
-    if (folder != NULL && number == SYS_pwritev) {
+    if (folder != nullptr && number == SYS_pwritev) {
         return write_parts((int)given[0], (const struct iovec *)given[1], (int)given[2], given[3]);
     }
     if (number == SYS_statx && look_fails(CALL_STATX, (int)given[0], (const char *)given[1])) {

@@ -14,7 +14,7 @@
 static int setting(const char *name)
 {
     const char *text = getenv(name);
-    return text == NULL ? 0 : (int)strtol(text, NULL, 10);
+    return text == nullptr ? 0 : (int)strtol(text, nullptr, 10);
 }
 
 static void on_stop(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
@@ -22,7 +22,7 @@ static void on_stop(void *ctx, const char *ns, const char *key, uint64_t deadlin
     (void)ctx;
     (void)ns;
     (void)deadline_ns;
-    (void)poll(NULL, 0, setting("STOP_MS"));
+    (void)poll(nullptr, 0, setting("STOP_MS"));
     (void)fprintf(stderr, "torn down %s\n", key);
 }
 
@@ -33,8 +33,8 @@ static void take_sandbox(struct tenure_keeper *keeper, const char *gateway, int 
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {
         .ttl_ms = 30000, .deadline_ms = 20000, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    CHECK(tenure_keeper_take(keeper, &call, &reply, NULL) == TENURE_ERROR_NONE);
+    struct tenure_reply *reply = nullptr;
+    CHECK(tenure_keeper_take(keeper, &call, &reply, nullptr) == TENURE_ERROR_NONE);
     tenure_reply_free(reply);
 }
 
@@ -43,16 +43,16 @@ int main(int argc, char **argv)
     (void)argc;
     sigset_t signals;
     CHECK(sigemptyset(&signals) == 0 && sigaddset(&signals, SIGTERM) == 0 &&
-          sigaddset(&signals, SIGUSR1) == 0 && pthread_sigmask(SIG_BLOCK, &signals, NULL) == 0);
+          sigaddset(&signals, SIGUSR1) == 0 && pthread_sigmask(SIG_BLOCK, &signals, nullptr) == 0);
     const struct tenure_node_options options = {.arguments = (const char *const *)argv + 1};
-    struct tenure_node *node = tenure_node_start(&options, NULL);
-    CHECK(node != NULL && tenure_node_ready(node, 60000));
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
+    struct tenure_node *node = tenure_node_start(&options, nullptr);
+    CHECK(node != nullptr && tenure_node_ready(node, 60000));
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
     if (setting("SANDBOXES") > 0) {
         const struct tenure_keeper_options events = {0};
-        client = tenure_node_client(node, NULL, NULL);
-        CHECK(tenure_keeper_create(client, &events, &keeper, NULL) == TENURE_ERROR_NONE);
+        client = tenure_node_client(node, nullptr, nullptr);
+        CHECK(tenure_keeper_create(client, &events, &keeper, nullptr) == TENURE_ERROR_NONE);
     }
     for (int i = 0; i < setting("SANDBOXES"); i++) {
         take_sandbox(keeper, tenure_client_owner(client), i);
@@ -64,10 +64,10 @@ int main(int argc, char **argv)
         CHECK(sigwait(&signals, &number) == 0);
         if (setting("DRAIN_MS") > 0) {
             tenure_node_announce_stop(node);
-            (void)poll(NULL, 0, setting("DRAIN_MS"));
+            (void)poll(nullptr, 0, setting("DRAIN_MS"));
         }
         const struct tenure_shutdown how = {.deadline_ms = 15000, .stop = on_stop};
-        if (client != NULL) {
+        if (client != nullptr) {
             (void)tenure_client_shutdown(&client, &keeper, &how);
         }
     }

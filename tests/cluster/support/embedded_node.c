@@ -26,13 +26,13 @@ int main(int argc, char **argv)
     sigset_t stop;
     int number = 0;
     if (sigemptyset(&stop) != 0 || sigaddset(&stop, SIGTERM) != 0 ||
-        pthread_sigmask(SIG_BLOCK, &stop, NULL) != 0) {
+        pthread_sigmask(SIG_BLOCK, &stop, nullptr) != 0) {
         return 1;
     }
     const struct tenure_node_options options = {
         .arguments = (const char *const *)argv + 1, .on_log = on_log, .on_end = on_end};
-    struct tenure_node *node = tenure_node_start(&options, NULL);
-    if (node == NULL || sigwait(&stop, &number) != 0) {
+    struct tenure_node *node = tenure_node_start(&options, nullptr);
+    if (node == nullptr || sigwait(&stop, &number) != 0) {
         return 1;
     }
     return tenure_node_stop(node) ? 0 : TENURE_NODE_END_FAILED;

@@ -50,7 +50,7 @@ static struct name name_of(const struct gateway *gateway, unsigned idx)
 static void on_event(void *ctx, const struct tenure_event *event)
 {
     struct gateway *gateway = ctx;
-    uint64_t *token = &gateway->tokens[strtoul(event->verdict.key + strlen(PREFIX), NULL, 10)];
+    uint64_t *token = &gateway->tokens[strtoul(event->verdict.key + strlen(PREFIX), nullptr, 10)];
     gateway->lost += event->kind == TENURE_EVENT_LOST;
     gateway->jeopardy += event->kind == TENURE_EVENT_JEOPARDY;
     gateway->changed += *token != 0 && *token != event->verdict.token;
@@ -65,12 +65,12 @@ static void *claim_leases(void *ctx)
         const struct tenure_item item = {.key = name.key};
         const struct tenure_call call = {
             .ns = name.ns, .ttl_ms = gateway->ttl_ms + i, .items = &item, .item_count = 1};
-        struct tenure_reply *reply = NULL;
-        CHECK(tenure_keeper_claim(gateway->keeper, &call, &reply, NULL) == TENURE_ERROR_NONE);
+        struct tenure_reply *reply = nullptr;
+        CHECK(tenure_keeper_claim(gateway->keeper, &call, &reply, nullptr) == TENURE_ERROR_NONE);
         CHECK(reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED);
         tenure_reply_free(reply);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void report(struct gateway *gateway)
@@ -93,23 +93,23 @@ int main(int argc, char **argv)
     if (argc != 5) {
         return 2;
     }
-    struct gateway gateway = {.leases = (unsigned)strtoul(argv[2], NULL, 10),
-                              .namespaces = (unsigned)strtoul(argv[3], NULL, 10),
-                              .ttl_ms = strtoull(argv[4], NULL, 10)};
-    struct tenure_client *client = NULL;
+    struct gateway gateway = {.leases = (unsigned)strtoul(argv[2], nullptr, 10),
+                              .namespaces = (unsigned)strtoul(argv[3], nullptr, 10),
+                              .ttl_ms = strtoull(argv[4], nullptr, 10)};
+    struct tenure_client *client = nullptr;
     pthread_t claimers[CLAIMERS];
     const struct tenure_options options = {.socket = argv[1]};
     const struct tenure_keeper_options told = {.on_event = on_event, .ctx = &gateway};
     gateway.tokens = calloc(gateway.leases, sizeof *gateway.tokens);
-    CHECK(gateway.tokens != NULL);
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
-    CHECK(tenure_client_create(&options, &client, NULL) == TENURE_ERROR_NONE);
-    CHECK(tenure_keeper_create(client, &told, &gateway.keeper, NULL) == TENURE_ERROR_NONE);
+    CHECK(gateway.tokens != nullptr);
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
+    CHECK(tenure_client_create(&options, &client, nullptr) == TENURE_ERROR_NONE);
+    CHECK(tenure_keeper_create(client, &told, &gateway.keeper, nullptr) == TENURE_ERROR_NONE);
     for (unsigned i = 0; i < CLAIMERS; i++) {
-        CHECK(pthread_create(&claimers[i], NULL, claim_leases, &gateway) == 0);
+        CHECK(pthread_create(&claimers[i], nullptr, claim_leases, &gateway) == 0);
     }
     for (unsigned i = 0; i < CLAIMERS; i++) {
-        CHECK(pthread_join(claimers[i], NULL) == 0);
+        CHECK(pthread_join(claimers[i], nullptr) == 0);
     }
     (void)printf("granted\n");
     while (getchar() != EOF) {

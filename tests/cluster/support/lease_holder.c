@@ -29,10 +29,10 @@ static void on_event(void *ctx, const struct tenure_event *event)
 
 static uint64_t claim(struct tenure_keeper *keeper, const char *key, uint64_t ttl_ms)
 {
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     const struct tenure_item item = {.key = key};
     const struct tenure_call call = {.ttl_ms = ttl_ms, .items = &item, .item_count = 1};
-    CHECK(tenure_keeper_claim(keeper, &call, &reply, NULL) == TENURE_ERROR_NONE);
+    CHECK(tenure_keeper_claim(keeper, &call, &reply, nullptr) == TENURE_ERROR_NONE);
     CHECK(reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED);
     uint64_t token = reply->outcomes[0].token;
     tenure_reply_free(reply);
@@ -46,7 +46,7 @@ static void wait_until_woken(uint64_t now_ns, uint64_t ttl_ns)
     const struct timespec pause = {.tv_nsec = NS_PER_MS};
     uint64_t last_ns = 0;
     do {
-        (void)nanosleep(&pause, NULL);
+        (void)nanosleep(&pause, nullptr);
         last_ns = now_ns;
         now_ns = tenure_now_ns();
     } while (now_ns - last_ns < ttl_ns);
@@ -54,23 +54,23 @@ static void wait_until_woken(uint64_t now_ns, uint64_t ttl_ns)
 
 int main(int argc, char **argv)
 {
-    struct tenure_client *client = NULL;
-    struct tenure_keeper *keeper = NULL;
+    struct tenure_client *client = nullptr;
+    struct tenure_keeper *keeper = nullptr;
     if (argc != 4) {
         return 2;
     }
     const char *key = argv[2];
-    uint64_t ttl_ms = strtoull(argv[3], NULL, 10);
+    uint64_t ttl_ms = strtoull(argv[3], nullptr, 10);
     const struct tenure_options options = {.socket = argv[1]};
     const struct tenure_keeper_options told = {.on_event = on_event};
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
-    CHECK(tenure_client_create(&options, &client, NULL) == TENURE_ERROR_NONE);
-    CHECK(tenure_keeper_create(client, &told, &keeper, NULL) == TENURE_ERROR_NONE);
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
+    CHECK(tenure_client_create(&options, &client, nullptr) == TENURE_ERROR_NONE);
+    CHECK(tenure_keeper_create(client, &told, &keeper, nullptr) == TENURE_ERROR_NONE);
     uint64_t token = claim(keeper, key, ttl_ms);
     uint64_t now_ns = tenure_now_ns();
     (void)printf("granted %" PRIu64 "\n", token);
     wait_until_woken(now_ns, ms_to_ns(ttl_ms));
-    bool believes = tenure_keeper_holds(keeper, NULL, key);
+    bool believes = tenure_keeper_holds(keeper, nullptr, key);
     (void)printf("woke %d\nwrite %" PRIu64 "\n", believes, token);
     while (getchar() != EOF) {
     }

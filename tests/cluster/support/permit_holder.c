@@ -51,24 +51,24 @@ static void visit(const struct visitor *visitor, const struct tenure_permit *per
         .permit_count = 1,
         .never_reestablish = true,
     };
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     /* A wait without an end outlasts every fault. */
-    CHECK(tenure_keeper_acquire(visitor->keeper, &ask, &reply, NULL) == TENURE_ERROR_NONE);
+    CHECK(tenure_keeper_acquire(visitor->keeper, &ask, &reply, nullptr) == TENURE_ERROR_NONE);
     CHECK(reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED);
     tenure_reply_free(reply);
     uint64_t leave_ns = tenure_now_ns() + ms_to_ns(stay_ms);
-    uint64_t known_ns = tenure_keeper_until_ns(visitor->keeper, NULL, item.key);
+    uint64_t known_ns = tenure_keeper_until_ns(visitor->keeper, nullptr, item.key);
     note(visitor, "in", permit->weight, known_ns);
     while (known_ns != 0 && tenure_now_ns() < leave_ns) {
-        (void)poll(NULL, 0, LOOK_MS);
-        uint64_t until_ns = tenure_keeper_until_ns(visitor->keeper, NULL, item.key);
+        (void)poll(nullptr, 0, LOOK_MS);
+        uint64_t until_ns = tenure_keeper_until_ns(visitor->keeper, nullptr, item.key);
         if (until_ns > known_ns) {
             note(visitor, "still", permit->weight, until_ns);
         }
         known_ns = until_ns;
     }
     note(visitor, "out", permit->weight, 0);
-    if (tenure_keeper_release(visitor->keeper, &release, &reply, NULL) == TENURE_ERROR_NONE) {
+    if (tenure_keeper_release(visitor->keeper, &release, &reply, nullptr) == TENURE_ERROR_NONE) {
         tenure_reply_free(reply);
     }
 }
@@ -77,14 +77,14 @@ int main(int argc, char **argv)
 {
     CHECK(argc == 7 && prctl(PR_SET_PDEATHSIG, SIGKILL) == 0);
     const struct tenure_options options = {.socket = argv[1], .owner = argv[3]};
-    struct tenure_client *client = NULL;
+    struct tenure_client *client = nullptr;
     struct visitor visitor = {.name = argv[3], .journal_fd = open(argv[2], O_WRONLY | O_APPEND)};
-    CHECK(tenure_client_create(&options, &client, NULL) == TENURE_ERROR_NONE &&
-          tenure_keeper_create(client, NULL, &visitor.keeper, NULL) == TENURE_ERROR_NONE);
+    CHECK(tenure_client_create(&options, &client, nullptr) == TENURE_ERROR_NONE &&
+          tenure_keeper_create(client, nullptr, &visitor.keeper, nullptr) == TENURE_ERROR_NONE);
     struct tenure_permit permit = {.key = "slots",
-                                   .limit = strtoull(argv[4], NULL, 10),
-                                   .weight = strtoull(argv[6], NULL, 10)};
-    uint64_t ttl_ms = strtoull(argv[5], NULL, 10);
+                                   .limit = strtoull(argv[4], nullptr, 10),
+                                   .weight = strtoull(argv[6], nullptr, 10)};
+    uint64_t ttl_ms = strtoull(argv[5], nullptr, 10);
     if (permit.weight > 1) {
         visit(&visitor, &permit, FIRST_TTL_MS, 0);
     }

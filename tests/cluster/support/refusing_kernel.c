@@ -77,7 +77,7 @@ static const struct refusal *find(const char *name)
             return &refusals[idx];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 int main(int argc, char **argv)
@@ -87,9 +87,9 @@ int main(int argc, char **argv)
         return 2;
     }
     char *rest = argv[1];
-    for (const char *name = strsep(&rest, ","); name != NULL; name = strsep(&rest, ",")) {
+    for (const char *name = strsep(&rest, ","); name != nullptr; name = strsep(&rest, ",")) {
         const struct refusal *refusal = find(name);
-        if (refusal == NULL) {
+        if (refusal == nullptr) {
             (void)fprintf(stderr, "refusing_kernel: %s is unknown\n", name);
             return 2;
         }

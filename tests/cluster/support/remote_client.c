@@ -76,8 +76,8 @@ static bool take_once(struct program *program)
     const struct tenure_item item = {.key = "crowd"};
     const struct tenure_call call = {
         .ttl_ms = 1000, .deadline_ms = 30000, .items = &item, .item_count = 1};
-    struct tenure_reply *reply = NULL;
-    bool granted = tenure_take(program->client, &call, &reply, NULL) == TENURE_ERROR_NONE &&
+    struct tenure_reply *reply = nullptr;
+    bool granted = tenure_take(program->client, &call, &reply, nullptr) == TENURE_ERROR_NONE &&
                    reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
     tenure_reply_free(reply);
     return granted;
@@ -89,7 +89,7 @@ static void *take_often(void *ctx)
     for (uint64_t i = 0; i < program->count; i++) {
         program->failures += take_once(program) ? 0 : 1;
     }
-    return NULL;
+    return nullptr;
 }
 
 static void run_crowd(struct program *program, uint64_t count)
@@ -97,7 +97,7 @@ static void run_crowd(struct program *program, uint64_t count)
     pthread_t threads[THREAD_COUNT];
     program->count = count;
     for (unsigned i = 0; i < THREAD_COUNT; i++) {
-        CHECK(pthread_create(&threads[i], NULL, take_often, program) == 0);
+        CHECK(pthread_create(&threads[i], nullptr, take_often, program) == 0);
     }
     for (int i = 0; i < CHILD_COUNT; i++) {
         pid_t child = fork();
@@ -108,7 +108,7 @@ static void run_crowd(struct program *program, uint64_t count)
         program->failures += waitpid(child, &status, 0) == child && status == 0 ? 0 : 1;
     }
     for (unsigned i = 0; i < THREAD_COUNT; i++) {
-        CHECK(pthread_join(threads[i], NULL) == 0);
+        CHECK(pthread_join(threads[i], nullptr) == 0);
     }
     (void)printf("%u\n", (unsigned)program->failures);
 }
@@ -121,7 +121,7 @@ void ERR_clear_error(void)
     if (is_slow) {
         is_slow = false;
         is_decrypting = true;
-        (void)poll(NULL, 0, 500);
+        (void)poll(nullptr, 0, 500);
         has_decrypted = true;
     }
 }
@@ -130,16 +130,16 @@ static void *take_slowly(void *ctx)
 {
     is_slow = take_once(ctx);
     CHECK(is_slow && take_once(ctx));
-    return NULL;
+    return nullptr;
 }
 
 /* Returns a thread that has just paused inside OpenSSL. */
 static pthread_t start_decrypting(struct program *program)
 {
     pthread_t thread;
-    CHECK(pthread_create(&thread, NULL, take_slowly, program) == 0);
+    CHECK(pthread_create(&thread, nullptr, take_slowly, program) == 0);
     while (!is_decrypting) {
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
     return thread;
 }
@@ -158,7 +158,7 @@ static void time_child(struct program *program)
     int status = -1;
     CHECK(waitpid(child, &status, 0) == child && status == 0);
     (void)printf("%" PRIu64 "\n", (tenure_now_ns() - began_ns) / 1000000);
-    CHECK(pthread_join(thread, NULL) == 0);
+    CHECK(pthread_join(thread, nullptr) == 0);
 }
 
 static void free_slowly(void *memory, const char *file, int line)
@@ -168,7 +168,7 @@ static void free_slowly(void *memory, const char *file, int line)
     if (is_ending) {
         is_ending = false;
         is_freeing = true;
-        (void)poll(NULL, 0, 500);
+        (void)poll(nullptr, 0, 500);
     }
     free(memory);
 }
@@ -176,15 +176,15 @@ static void free_slowly(void *memory, const char *file, int line)
 static void *take_and_end(void *ctx)
 {
     is_ending = take_once(ctx);
-    return NULL;
+    return nullptr;
 }
 
 static void fork_beside_thread(struct program *program)
 {
     pthread_t thread;
-    CHECK(pthread_create(&thread, NULL, take_and_end, program) == 0);
+    CHECK(pthread_create(&thread, nullptr, take_and_end, program) == 0);
     while (!is_freeing) {
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
     pid_t child = fork();
     if (child == 0) {
@@ -192,14 +192,14 @@ static void fork_beside_thread(struct program *program)
         _exit(CHILD_COUNT == 0 || take_once(program) ? 0 : 1);
     }
     int status = -1;
-    CHECK(pthread_join(thread, NULL) == 0 && waitpid(child, &status, 0) == child);
+    CHECK(pthread_join(thread, nullptr) == 0 && waitpid(child, &status, 0) == child);
     (void)printf("%d\n", status == 0);
 }
 
 static void run_call(struct program *program, const char *verb, const struct tenure_call *call)
 {
     struct tenure_client *client = program->client;
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     struct tenure_failure failure;
     const struct tenure_permit_call ask = {.call = *call};
     enum tenure_error error =
@@ -210,7 +210,7 @@ static void run_call(struct program *program, const char *verb, const struct ten
         : strcmp(verb, "release") == 0 ? tenure_release(client, call, &reply, &failure)
         : strcmp(verb, "owner") == 0   ? tenure_owner(client, call, &reply, &failure)
         : strcmp(verb, "keep") == 0 ? tenure_keeper_claim(program->keeper, call, &reply, &failure)
-                                    : tenure_status(client, NULL, &reply, &failure);
+                                    : tenure_status(client, nullptr, &reply, &failure);
     if (error != TENURE_ERROR_NONE) {
         (void)printf("%s %s %s\n", tenure_error_name(error), failure.status, failure.message);
         return;
@@ -235,9 +235,9 @@ static void release_at_exit(void)
         (void)printf("%d\n", (int)has_decrypted);
     }
     if (is_lingering) {
-        (void)poll(NULL, 0, LINGER_MS);
+        (void)poll(nullptr, 0, LINGER_MS);
     }
-    if (exiting != NULL) {
+    if (exiting != nullptr) {
         const struct tenure_item item = {.key = exiting_key};
         run_call(exiting, "release",
                  &(struct tenure_call){.deadline_ms = 30000, .items = &item, .item_count = 1});
@@ -264,33 +264,33 @@ static ssize_t release_in_flush(void *ctx, const char *bytes, size_t len)
  * exit() flushes the streams after both, so a stream's write function is the handler. */
 static void release_after_cleanup(void)
 {
-    FILE *last = fopencookie(NULL, "w", (cookie_io_functions_t){.write = release_in_flush});
-    CHECK(last != NULL && fputc('.', last) == '.' && OPENSSL_init_ssl(0, NULL) == 1);
+    FILE *last = fopencookie(nullptr, "w", (cookie_io_functions_t){.write = release_in_flush});
+    CHECK(last != nullptr && fputc('.', last) == '.' && OPENSSL_init_ssl(0, nullptr) == 1);
     CHECK(OPENSSL_VERSION_MAJOR < 4 || atexit(OPENSSL_cleanup) == 0);
 }
 
 static uint64_t next_number(char **rest)
 {
-    const char *word = strtok_r(NULL, " \n", rest);
-    return word != NULL ? strtoull(word, NULL, 10) : 0;
+    const char *word = strtok_r(nullptr, " \n", rest);
+    return word != nullptr ? strtoull(word, nullptr, 10) : 0;
 }
 
 static void obey(struct program *program, char *line)
 {
-    char *rest = NULL;
+    char *rest = nullptr;
     const char *verb = strtok_r(line, " \n", &rest);
-    const struct tenure_item item = {.key = strtok_r(NULL, " \n", &rest)};
+    const struct tenure_item item = {.key = strtok_r(nullptr, " \n", &rest)};
     struct tenure_call call = {.items = &item, .item_count = 1};
     call.ttl_ms = next_number(&rest);
     call.deadline_ms = next_number(&rest);
     call.wait_ms = next_number(&rest);
-    if (strcmp(verb, "keep") == 0 && program->keeper == NULL) {
+    if (strcmp(verb, "keep") == 0 && program->keeper == nullptr) {
         const struct tenure_keeper_options options = {.on_event = on_event, .ctx = program};
-        CHECK(tenure_keeper_create(program->client, &options, &program->keeper, NULL) ==
+        CHECK(tenure_keeper_create(program->client, &options, &program->keeper, nullptr) ==
               TENURE_ERROR_NONE);
     }
     if (strcmp(verb, "crowd") == 0) {
-        run_crowd(program, strtoull(item.key, NULL, 10));
+        run_crowd(program, strtoull(item.key, nullptr, 10));
     } else if (strcmp(verb, "fork") == 0) {
         fork_beside_thread(program);
     } else if (strcmp(verb, "child") == 0) {
@@ -305,10 +305,10 @@ static void obey(struct program *program, char *line)
         exit(0);
     } else if (strcmp(verb, "linger") == 0) {
         is_lingering = true;
-        (void)poll(NULL, 0, (int)strtol(item.key, NULL, 10));
+        (void)poll(nullptr, 0, (int)strtol(item.key, nullptr, 10));
         exit(0);
     } else if (strcmp(verb, "holds") == 0) {
-        (void)printf("%d %u\n", tenure_keeper_holds(program->keeper, NULL, item.key),
+        (void)printf("%d %u\n", tenure_keeper_holds(program->keeper, nullptr, item.key),
                      (unsigned)program->losses);
     } else if (strcmp(verb, "cancel") == 0 || strcmp(verb, "cancel-keep") == 0) {
         call.cancel_fd = eventfd(1, EFD_CLOEXEC);
@@ -326,7 +326,7 @@ static void obey(struct program *program, char *line)
 int main(int argc, char **argv)
 {
     struct program program = {0};
-    CHECK(argc >= 2 && CRYPTO_set_mem_functions(NULL, NULL, free_slowly) == 1);
+    CHECK(argc >= 2 && CRYPTO_set_mem_functions(nullptr, nullptr, free_slowly) == 1);
     if (argc == 2) {
         CHECK(atexit(release_at_exit) == 0);
     } else if (strcmp(argv[2], "destructor") == 0) {
@@ -335,11 +335,11 @@ int main(int argc, char **argv)
         release_after_cleanup();
     }
     const struct tenure_options options = {.socket = argv[1]};
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
-    CHECK(tenure_client_create(&options, &program.client, NULL) == TENURE_ERROR_NONE);
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
+    CHECK(tenure_client_create(&options, &program.client, nullptr) == TENURE_ERROR_NONE);
     CHECK(chdir("/") == 0); /* a relative token file must still be found */
     char line[1024];
-    while (fgets(line, sizeof line, stdin) != NULL) {
+    while (fgets(line, sizeof line, stdin) != nullptr) {
         obey(&program, line);
     }
     tenure_keeper_destroy(program.keeper);

@@ -74,8 +74,8 @@ static void fail(const char *what);
 int main(int argc, char **argv)
 {
     struct network *network = calloc(1, sizeof *network);
-    unsigned long count = argc == 2 ? strtoul(argv[1], NULL, 10) : 0;
-    if (network == NULL || count < 2 || count > HOSTS_MAX) {
+    unsigned long count = argc == 2 ? strtoul(argv[1], nullptr, 10) : 0;
+    if (network == nullptr || count < 2 || count > HOSTS_MAX) {
         (void)fprintf(stderr, "usage: virtual_hosts 2..%u\n", HOSTS_MAX);
         return 2;
     }
@@ -92,7 +92,7 @@ int main(int argc, char **argv)
     for (;;) {
         struct timespec wait;
         bool has_waiting = deliver_due(network, &wait);
-        if (ppoll(ready, count + 1, has_waiting ? &wait : NULL, NULL) < 0 && errno != EINTR) {
+        if (ppoll(ready, count + 1, has_waiting ? &wait : nullptr, nullptr) < 0 && errno != EINTR) {
             fail("poll");
         }
         for (unsigned host = 0; host < count; host++) {
@@ -194,10 +194,10 @@ static void put(struct network *network, struct way *way, int to, const struct p
         (void)!write(to, packet->bytes, packet->len); /* a host that takes nothing loses it */
         return;
     }
-    if (way->waiting == NULL) {
+    if (way->waiting == nullptr) {
         way->waiting = calloc(WAITING_MAX, sizeof *way->waiting);
     }
-    if (way->waiting == NULL || way->count == WAITING_MAX) {
+    if (way->waiting == nullptr || way->count == WAITING_MAX) {
         return;
     }
     struct packet *place = &way->waiting[(way->first + way->count) % WAITING_MAX];

@@ -17,7 +17,7 @@ static int64_t shift_s(void)
 {
     int64_t shift = 0;
     const char *path = getenv("WALL_SHIFT");
-    long file = path == NULL ? -1 : syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC);
+    long file = path == nullptr ? -1 : syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC);
     if (file >= 0) {
         if (syscall(SYS_read, file, &shift, sizeof shift) != (long)sizeof shift) {
             shift = 0;
@@ -52,7 +52,7 @@ SHIM time_t(time)(time_t *out)
 {
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    if (out != NULL) {
+    if (out != nullptr) {
         *out = now.tv_sec;
     }
     return now.tv_sec;

@@ -27,7 +27,7 @@ static void reply(struct api_bed *bed, struct bed_call *call)
         return;
     }
     uint8_t *bytes = calloc(1, bed->reply_len);
-    CHECK(bytes != NULL);
+    CHECK(bytes != nullptr);
     api_call_reply(bed->api, &call->api, slice_from(bytes, bed->reply_len));
     free(bytes);
 }
@@ -38,9 +38,9 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     struct api_bed *bed = ctx;
     bed->messages++;
     bed->peer = *peer;
-    if (bed->on_next_message != NULL) {
+    if (bed->on_next_message != nullptr) {
         bed->on_next_message();
-        bed->on_next_message = NULL;
+        bed->on_next_message = nullptr;
     }
     if (bed->refuse) {
         bed->refuse = false;
@@ -49,7 +49,7 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     }
     struct bed_call *call = calloc(1, sizeof *call);
     uint8_t *copy = malloc(message.len);
-    CHECK(call != NULL && copy != NULL);
+    CHECK(call != nullptr && copy != nullptr);
     memcpy(copy, message.base, message.len);
     call->message = slice_from(copy, message.len);
     list_init(&call->link);
@@ -66,7 +66,7 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
 static void on_call_lost(void *ctx, struct api_call *api_call)
 {
     struct api_bed *bed = ctx;
-    CHECK(api_call->conn == NULL);
+    CHECK(api_call->conn == nullptr);
     bed->lost++;
     give_up(bed, CONTAINER_OF(api_call, struct bed_call, api));
 }
@@ -91,7 +91,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     (void)now_ns;
     struct api_bed *bed = ctx;
     bed->held_most = bed->held_count > bed->held_most ? bed->held_count : bed->held_most;
-    if (bed->api != NULL) {
+    if (bed->api != nullptr) {
         api_flush(bed->api);
     }
 }
@@ -106,7 +106,7 @@ void bed_open(struct api_bed *bed)
 {
     *bed = (struct api_bed){.folder = "/tmp/test_api.XXXXXX"};
     list_init(&bed->held);
-    CHECK(mkdtemp(bed->folder) != NULL);
+    CHECK(mkdtemp(bed->folder) != nullptr);
     (void)snprintf(bed->path, sizeof bed->path, "%s/api.sock", bed->folder);
     CHECK(loop_create(&bed->loop) == STATUS_OK);
     loop_add_turn_end(bed->loop, on_turn_end, bed);
@@ -121,7 +121,7 @@ enum status bed_listen(struct api_bed *bed, struct api_config config, char *out_
         .on_written = on_written,
         .on_taken = on_taken,
     };
-    config.socket.path = config.socket.path != NULL ? config.socket.path : bed->path;
+    config.socket.path = config.socket.path != nullptr ? config.socket.path : bed->path;
     out_why[0] = '\0';
     return api_open(bed->loop, &config, &callbacks, out_why, &bed->api);
 }
@@ -129,7 +129,7 @@ enum status bed_listen(struct api_bed *bed, struct api_config config, char *out_
 void bed_close_api(struct api_bed *bed)
 {
     struct api *api = bed->api;
-    bed->api = NULL;
+    bed->api = nullptr;
     bed->closed = false;
     api_close(api, on_closed, bed);
     CHECK(drive(bed->loop, drive_flag, &bed->closed));
@@ -138,7 +138,7 @@ void bed_close_api(struct api_bed *bed)
 
 void bed_close(struct api_bed *bed)
 {
-    if (bed->api != NULL) {
+    if (bed->api != nullptr) {
         bed_close_api(bed);
     }
     loop_close(bed->loop);
@@ -150,7 +150,7 @@ void bed_close(struct api_bed *bed)
 void bed_answer_one(struct api_bed *bed)
 {
     struct list *link = list_pop(&bed->held);
-    CHECK(link != NULL);
+    CHECK(link != nullptr);
     bed->held_count--;
     reply(bed, CONTAINER_OF(link, struct bed_call, link));
 }
@@ -236,6 +236,6 @@ size_t bed_rss_kib(void)
     CHECK(len > 0);
     text[len] = '\0';
     const char *line = strstr(text, "VmRSS:");
-    CHECK(line != NULL);
-    return strtoul(line + 6, NULL, 10);
+    CHECK(line != nullptr);
+    return strtoul(line + 6, nullptr, 10);
 }

@@ -24,7 +24,7 @@ static bool on_reply(void *ctx, struct slice reply)
 static void on_end(void *ctx)
 {
     (void)ctx;
-    conn = NULL;
+    conn = nullptr;
     ends++;
 }
 
@@ -45,7 +45,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     (void)state;
-    if (conn != NULL) {
+    if (conn != nullptr) {
         api_direct_close(conn);
     }
     bed_close(&bed);
@@ -85,7 +85,7 @@ UNIT_WITH(test_api_direct__calls_of_who_leaves_are_lost, setup, teardown)
     bed.hold = true;
     assert_true(say("hello"));
     api_direct_close(conn);
-    conn = NULL;
+    conn = nullptr;
     assert_int_equal(bed.lost, 1);
     assert_int_equal(ends, 0); /* he knows */
 }
@@ -94,7 +94,7 @@ UNIT_WITH(test_api_direct__who_has_his_reply_may_leave, setup, teardown)
 {
     assert_true(say("hello"));
     api_direct_close(conn);
-    conn = NULL;
+    conn = nullptr;
     assert_int_equal(bed.written, 1);
 }
 

@@ -40,7 +40,7 @@ static enum status listen_at(const char *path)
 static void refuses_at(const char *path, enum status status, const char *sentence)
 {
     assert_int_equal(listen_at(path), status);
-    if (strstr(why, sentence) == NULL) {
+    if (strstr(why, sentence) == nullptr) {
         fail_msg("says: %s", why);
     }
 }
@@ -87,24 +87,24 @@ UNIT_WITH(test_api_socket__x5_has_its_mode_whatever_the_umask, setup, teardown)
 UNIT_WITH(test_api_socket__x5_replaces_a_dead_socket_only, setup, teardown)
 {
     (void)foreign_socket(true);
-    assert_int_equal(listen_at(NULL), STATUS_OK);
+    assert_int_equal(listen_at(nullptr), STATUS_OK);
     int fd = bed_connect(&bed);
     assert_true(fd >= 0);
     (void)close(fd);
     bed_close_api(&bed);
 
     fd = foreign_socket(false);
-    refuses_at(NULL, STATUS_IN_USE, "/api.sock: another process listens there");
+    refuses_at(nullptr, STATUS_IN_USE, "/api.sock: another process listens there");
     assert_int_equal(access(bed.path, F_OK), 0);
     (void)close(fd);
-    assert_int_equal(listen_at(NULL), STATUS_OK);
+    assert_int_equal(listen_at(nullptr), STATUS_OK);
 }
 
 UNIT_WITH(test_api_socket__x5_two_nodes_do_not_share_a_path, setup, teardown)
 {
-    assert_int_equal(listen_at(NULL), STATUS_OK);
+    assert_int_equal(listen_at(nullptr), STATUS_OK);
     struct api *first = bed.api;
-    refuses_at(NULL, STATUS_IN_USE, "another process listens there");
+    refuses_at(nullptr, STATUS_IN_USE, "another process listens there");
     assert_ptr_equal(bed.api, first);
 }
 
@@ -116,10 +116,10 @@ UNIT_WITH(test_api_socket__x5_never_follows_a_link, setup, teardown)
     assert_true(fd >= 0);
     (void)close(fd);
     assert_int_equal(symlink(target, bed.path), 0);
-    refuses_at(NULL, STATUS_INVALID, "/api.sock: is a symbolic link; links are not followed");
+    refuses_at(nullptr, STATUS_INVALID, "/api.sock: is a symbolic link; links are not followed");
     assert_int_equal(access(target, F_OK), 0);
     (void)unlink(target);
-    refuses_at(NULL, STATUS_INVALID, "is a symbolic link"); /* dangling */
+    refuses_at(nullptr, STATUS_INVALID, "is a symbolic link"); /* dangling */
     assert_int_equal(access(target, F_OK), -1);
     assert_int_equal(unlink(bed.path), 0);
 }
@@ -130,14 +130,14 @@ UNIT_WITH(test_api_socket__x5_leaves_other_files_alone, setup, teardown)
     assert_true(fd >= 0);
     assert_int_equal(write(fd, "mine", 4), 4);
     (void)close(fd);
-    refuses_at(NULL, STATUS_INVALID, "/api.sock: exists and is not a socket");
+    refuses_at(nullptr, STATUS_INVALID, "/api.sock: exists and is not a socket");
     struct stat about;
     assert_int_equal(stat(bed.path, &about), 0);
     assert_int_equal(about.st_size, 4);
     assert_int_equal(unlink(bed.path), 0);
 
     assert_int_equal(mkdir(bed.path, 0700), 0);
-    refuses_at(NULL, STATUS_INVALID, "exists and is not a socket");
+    refuses_at(nullptr, STATUS_INVALID, "exists and is not a socket");
     assert_int_equal(rmdir(bed.path), 0);
 }
 
@@ -149,7 +149,7 @@ UNIT_WITH(test_api_socket__x5_leaves_the_socket_of_another_user_alone, setup, te
     }
     (void)foreign_socket(true);
     assert_int_equal(lchown(bed.path, 12345, 12345), 0);
-    refuses_at(NULL, STATUS_INVALID, "/api.sock: is the socket of another user");
+    refuses_at(nullptr, STATUS_INVALID, "/api.sock: is the socket of another user");
     assert_int_equal(unlink(bed.path), 0);
 
     assert_int_equal(
@@ -164,10 +164,10 @@ UNIT_WITH(test_api_socket__x5_leaves_the_socket_of_another_user_alone, setup, te
 UNIT_WITH(test_api_socket__x5_a_folder_where_everybody_may_write_is_refused, setup, teardown)
 {
     assert_int_equal(chmod(bed.folder, 0777), 0);
-    refuses_at(NULL, STATUS_INVALID, "any user may replace files in this folder");
+    refuses_at(nullptr, STATUS_INVALID, "any user may replace files in this folder");
     assert_int_equal(access(bed.path, F_OK), -1);
     assert_int_equal(chmod(bed.folder, 01777), 0);
-    assert_int_equal(listen_at(NULL), STATUS_OK);
+    assert_int_equal(listen_at(nullptr), STATUS_OK);
 }
 
 UNIT_WITH(test_api_socket__x5_long_and_odd_paths, setup, teardown)
@@ -197,7 +197,7 @@ UNIT_WITH(test_api_socket__x5_long_and_odd_paths, setup, teardown)
 
 UNIT_WITH(test_api_socket__x5_removes_only_what_it_made, setup, teardown)
 {
-    assert_int_equal(listen_at(NULL), STATUS_OK);
+    assert_int_equal(listen_at(nullptr), STATUS_OK);
     assert_int_equal(unlink(bed.path), 0);
     int fd = foreign_socket(false); /* somebody else's by now */
     bed_close_api(&bed);

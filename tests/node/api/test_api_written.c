@@ -43,7 +43,7 @@ static struct api_conn *ask(struct client *client, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         bed_message(1 + i, 1, &bytes);
     }
-    assert_int_equal(client->ssl != NULL
+    assert_int_equal(client->ssl != nullptr
                          ? (size_t)SSL_write(client->ssl, bytes.base, (int)bytes.len)
                          : bed_write(client->fd, buf_slice(&bytes)),
                      bytes.len);
@@ -77,7 +77,7 @@ static unsigned answer_and_close(struct client *client, const size_t *lens, bool
     size_t got_len = 0;
     for (;;) {
         uint8_t chunk[4096];
-        ssize_t len = client->ssl != NULL ? SSL_read(client->ssl, chunk, sizeof chunk)
+        ssize_t len = client->ssl != nullptr ? SSL_read(client->ssl, chunk, sizeof chunk)
                                           : recv(client->fd, chunk, sizeof chunk, 0);
         if (len <= 0) {
             break;
@@ -88,7 +88,7 @@ static unsigned answer_and_close(struct client *client, const size_t *lens, bool
     while (whole < REPLY_COUNT && got_len >= lens[whole]) {
         got_len -= lens[whole++];
     }
-    assert_true(bed->written == whole || (client->ssl != NULL && bed->written < whole));
+    assert_true(bed->written == whole || (client->ssl != nullptr && bed->written < whole));
     SSL_free(client->ssl);
     assert_int_equal(close(client->fd), 0);
     return whole;

@@ -6,7 +6,7 @@ static bool may(enum caller_kind caller, enum proto_method method, const char *n
 {
     struct proto_request request = {.method = method,
                                     .op = {.ns = slice_text(ns), .redis = true, .key_count = 1}};
-    return authorize(caller, &request) == NULL;
+    return authorize(caller, &request) == nullptr;
 }
 
 UNIT(test_authorize__only_administrators_administer)

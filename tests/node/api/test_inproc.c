@@ -32,7 +32,7 @@ static int teardown(void **state)
 {
     (void)state;
     inproc_end(direct, STATUS_NODE_ENDED);
-    if (bed.api != NULL) {
+    if (bed.api != nullptr) {
         bed_close_api(&bed);
     }
     inproc_detach(direct);
@@ -105,7 +105,7 @@ UNIT_WITH(test_inproc__an_answer_after_the_deadline_was_not_heard, setup, teardo
     assert_true(held(1));
     assert_int_equal(io->receive(io->ctx, conn, &in, 1), STATUS_DEADLINE);
     bed_answer_one(&bed);
-    assert_true(drive(bed.loop, is_over, NULL));
+    assert_true(drive(bed.loop, is_over, nullptr));
     assert_int_equal(bed.unwritten, 1);
     io->close(io->ctx, conn, true);
 }
@@ -118,7 +118,7 @@ UNIT_WITH(test_inproc__waits_for_an_answer_or_until_it_is_cancelled, setup, tear
         assert_int_equal(io->await(io->ctx, conn, files[i], 1), IO_EVENT_TIME);
         bed.written = 0;
         assert_int_equal(say(conn, "hello"), STATUS_OK);
-        assert_true(drive(bed.loop, is_over, NULL));
+        assert_true(drive(bed.loop, is_over, nullptr));
         assert_int_equal(io->await(io->ctx, conn, files[i], UINT64_MAX / 2), IO_EVENT_READABLE);
         assert_int_equal(look(conn), STATUS_OK);
     }
@@ -174,7 +174,7 @@ UNIT_WITH(test_inproc__who_leaves_loses_his_call, setup, teardown)
     assert_int_equal(say(conn, "hello"), STATUS_OK);
     assert_true(held(1));
     io->close(io->ctx, conn, true);
-    assert_true(drive(bed.loop, is_over, NULL));
+    assert_true(drive(bed.loop, is_over, nullptr));
     assert_int_equal(bed.lost, 1);
 }
 
@@ -244,8 +244,8 @@ UNIT_WITH(test_inproc__who_waits_hears_that_the_node_has_ended, setup, teardown)
     assert_int_equal(say(conn, "hello"), STATUS_OK);
     assert_true(held(1));
     pthread_t thread;
-    void *st = NULL;
-    assert_int_equal(pthread_create(&thread, NULL, wait_for_ever, &conn), 0);
+    void *st = nullptr;
+    assert_int_equal(pthread_create(&thread, nullptr, wait_for_ever, &conn), 0);
     inproc_end(direct, STATUS_NODE_ENDED);
     assert_int_equal(pthread_join(thread, &st), 0);
     assert_int_equal((uintptr_t)st, STATUS_NOT_CONNECTED);
@@ -284,8 +284,8 @@ UNIT_WITH(test_inproc__a_call_is_given_up_before_the_next_is_dispatched, setup, 
     bed.on_next_message = give_up_and_ask_again;
     given_up = join();
     next = join();
-    loop_add_turn_end(bed.loop, ask_on_both, NULL);
-    assert_true(drive(bed.loop, is_over, NULL));
+    loop_add_turn_end(bed.loop, ask_on_both, nullptr);
+    assert_true(drive(bed.loop, is_over, nullptr));
     assert_int_equal(bed.messages, 2);
     assert_int_equal(bed.held_most, 1);
     io->close(io->ctx, next, true);

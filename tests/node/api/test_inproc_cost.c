@@ -44,11 +44,11 @@ static struct traffic traffic_now(void)
     char line[64];
     FILE *file = fopen("/proc/self/io", "r");
     assert_non_null(file);
-    while (fgets(line, sizeof line, file) != NULL) {
+    while (fgets(line, sizeof line, file) != nullptr) {
         if (strncmp(line, "syscr: ", 7) == 0) {
-            traffic.reads = strtoull(line + 7, NULL, 10);
+            traffic.reads = strtoull(line + 7, nullptr, 10);
         } else if (strncmp(line, "syscw: ", 7) == 0) {
-            traffic.writes = strtoull(line + 7, NULL, 10);
+            traffic.writes = strtoull(line + 7, nullptr, 10);
         }
     }
     (void)fclose(file);
@@ -69,9 +69,9 @@ static struct cost measure(struct tenure_client *client)
     const struct tenure_call call = {.stale = true, .items = &item, .item_count = 1};
     uint64_t cpu_us = cpu_now_us();
     for (unsigned i = 0; i < CALLS; i++) {
-        struct tenure_reply *reply = NULL;
+        struct tenure_reply *reply = nullptr;
         uint64_t begin_ns = tenure_now_ns();
-        assert_int_equal(tenure_owner(client, &call, &reply, NULL), TENURE_ERROR_NONE);
+        assert_int_equal(tenure_owner(client, &call, &reply, nullptr), TENURE_ERROR_NONE);
         times[i] = tenure_now_ns() - begin_ns;
         tenure_reply_free(reply);
     }
@@ -89,8 +89,8 @@ static struct cost measure_outside(const char *socket)
     pid_t child = fork();
     if (child == 0) {
         const struct tenure_options options = {.socket = socket};
-        struct tenure_client *client = NULL;
-        if (tenure_client_create(&options, &client, NULL) != TENURE_ERROR_NONE) {
+        struct tenure_client *client = nullptr;
+        if (tenure_client_create(&options, &client, nullptr) != TENURE_ERROR_NONE) {
             _exit(1);
         }
         struct cost cost = measure(client);
@@ -100,7 +100,7 @@ static struct cost measure_outside(const char *socket)
     struct cost cost = {0};
     assert_int_equal(read(ends[0], &cost, sizeof cost), sizeof cost);
     (void)close(ends[0]);
-    assert_int_equal(waitpid(child, NULL, 0), child);
+    assert_int_equal(waitpid(child, nullptr, 0), child);
     cost.cpu_us += cpu_now_us() - cpu_us;
     return cost;
 }
@@ -132,7 +132,7 @@ static void compare(int node_core_idx, int caller_core_idx)
     char folder[64];
     host_open(folder);
     stay_on(&allowed, node_core_idx);
-    struct host_node *host = host_start(folder, "a", NULL);
+    struct host_node *host = host_start(folder, "a", nullptr);
     stay_on(&allowed, caller_core_idx);
     host_found(host);
     host_take(host->client, "box", "one");

@@ -80,7 +80,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     (void)ctx;
     (void)now_ns;
-    if (bed.port != NULL) {
+    if (bed.port != nullptr) {
         port_turn(bed.port);
     }
 }
@@ -118,11 +118,11 @@ static void open_port(bool is_tcp, uint32_t connections_max)
     }
     assert_int_equal(getsockname(fd, (struct sockaddr *)&bed.name, &bed.name_len), 0);
     assert_int_equal(loop_create(&bed.loop), STATUS_OK);
-    loop_add_turn_end(bed.loop, on_turn_end, NULL);
+    loop_add_turn_end(bed.loop, on_turn_end, nullptr);
     bed.port = port_open(&(struct port_config){.loop = bed.loop,
                                                .callbacks = &callbacks,
                                                .client_size = sizeof(struct port_client),
-                                               .socket = is_tcp ? NULL : &bed.socket,
+                                               .socket = is_tcp ? nullptr : &bed.socket,
                                                .tcp_fd = fd,
                                                .connections_max = connections_max,
                                                .input_len_max = CONN_READ_LEN});
@@ -131,8 +131,8 @@ static void open_port(bool is_tcp, uint32_t connections_max)
 static void close_port(void)
 {
     struct port *port = bed.port;
-    bed.port = NULL;
-    port_close(port, on_port_closed, NULL);
+    bed.port = nullptr;
+    port_close(port, on_port_closed, nullptr);
     assert_true(drive(bed.loop, drive_flag, &bed.closed));
     loop_close(bed.loop);
     loop_destroy(bed.loop);
@@ -165,7 +165,7 @@ UNIT(test_port__a_turn_accepts_only_a_part_of_a_storm)
         come_and_go(1);
         turn(1);
         assert_in_range(accepted(), 1, 100);
-        assert_true(drive(bed.loop, storm_is_over, NULL));
+        assert_true(drive(bed.loop, storm_is_over, nullptr));
         close_port();
     }
 }
@@ -178,7 +178,7 @@ UNIT(test_port__a_search_finds_the_hang_ups_that_a_turn_has_left)
             open_port(is_tcp, UINT32_MAX);
             struct port *port = bed.port;
             come_and_go(count);
-            bed.port = NULL; /* a node searches before the turn ends */
+            bed.port = nullptr; /* a node searches before the turn ends */
             turn(1);
             bed.port = port;
             port_find_hang_ups(port);

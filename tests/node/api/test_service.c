@@ -87,9 +87,9 @@ static void (*at_next_hello)(void); /* called once, in the middle of the loop's 
 static void on_hello(void *ctx, struct fields *out_fields)
 {
     (void)ctx;
-    if (at_next_hello != NULL) {
+    if (at_next_hello != nullptr) {
         at_next_hello();
-        at_next_hello = NULL;
+        at_next_hello = nullptr;
     }
     fields_add_text(out_fields, "cluster_id", "c1");
 }
@@ -114,7 +114,7 @@ static uint64_t on_wall_s(void *ctx)
 static void end_task(enum status status)
 {
     void *call = task;
-    task = NULL;
+    task = nullptr;
     task_done(call, status, "a sentence");
 }
 
@@ -124,7 +124,7 @@ static int setup(void **state)
     char why[256];
     bed_open(&bed);
     answer = STATUS_OK;
-    task = NULL;
+    task = nullptr;
     decoder = proto_decoder_create();
     buf_init(&in, 65536);
     sim = sim_create(&(struct sim_config){.seed = 11, .nodes = 1, .clients = 1, .keys = 1});
@@ -156,7 +156,7 @@ static int teardown(void **state)
 {
     (void)state;
     bed_close_api(&bed);
-    if (task != NULL) {
+    if (task != nullptr) {
         end_task(STATUS_CLOSING); /* a replica that closes ends what it was asked for */
     }
     service_destroy(service);
@@ -209,7 +209,7 @@ static int ask_init(uint64_t deadline_ns)
 static bool asked(void *ctx)
 {
     (void)ctx;
-    return task != NULL;
+    return task != nullptr;
 }
 
 static struct proto_reply reply_to(int fd, enum proto_method method)
@@ -234,7 +234,7 @@ UNIT_WITH(test_service__a_hand_over_is_answered_when_it_ends, setup, teardown)
     static const enum status ends[] = {STATUS_OK, STATUS_NO_LEADER};
     for (unsigned i = 0; i < 2; i++) {
         int fd = ask(7, 0);
-        assert_true(drive(bed.loop, asked, NULL));
+        assert_true(drive(bed.loop, asked, nullptr));
         assert_int_equal(asked_id, 7);
         end_task(ends[i]);
         assert_int_equal(status_api_error(reply_of(fd).status), status_api_error(ends[i]));
@@ -245,7 +245,7 @@ UNIT_WITH(test_service__a_hand_over_is_answered_when_it_ends, setup, teardown)
 UNIT_WITH(test_service__a_hand_over_to_a_stranger_names_the_rule, setup, teardown)
 {
     int fd = ask(0xabcd, 0);
-    assert_true(drive(bed.loop, asked, NULL));
+    assert_true(drive(bed.loop, asked, nullptr));
     end_task(STATUS_INVALID);
     struct proto_reply reply = reply_of(fd);
     assert_int_equal(status_api_error(reply.status), API_ERROR_INVALID);
@@ -275,7 +275,7 @@ UNIT_WITH(test_service__orders_reach_the_node_as_they_were_given, setup, teardow
             .force = remove,
             .dry_run = !remove,
         });
-        assert_true(drive(bed.loop, asked, NULL));
+        assert_true(drive(bed.loop, asked, nullptr));
         assert_int_equal(asked_order.kind, orders[i].kind);
         assert_true(asked_order.force == remove && asked_order.dry_run != remove);
         end_task(STATUS_OK);
@@ -328,7 +328,7 @@ UNIT_WITH(test_service__the_longest_deadline_may_be_set_in_mid_turn, setup, tear
     at_next_hello = ask_with_longest_deadline;
     write_request(fd, &hello);
     write_request(late_fd, &hello);
-    assert_true(drive(bed.loop, asked, NULL));
+    assert_true(drive(bed.loop, asked, nullptr));
     (void)close(fd);
     (void)close(late_fd);
 
@@ -348,20 +348,20 @@ static bool no_calls(void *ctx)
 UNIT_WITH(test_service__a_hand_over_outlives_its_caller, setup, teardown)
 {
     int fd = ask(7, 0);
-    assert_true(drive(bed.loop, asked, NULL));
+    assert_true(drive(bed.loop, asked, nullptr));
     (void)close(fd);
-    assert_true(drive(bed.loop, no_calls, NULL));
+    assert_true(drive(bed.loop, no_calls, nullptr));
     end_task(STATUS_OK);
 
     fd = ask(7, 0);
-    assert_true(drive(bed.loop, asked, NULL));
+    assert_true(drive(bed.loop, asked, nullptr));
     (void)close(fd); /* the teardown ends it */
 }
 
 UNIT_WITH(test_service__a_founding_is_answered_when_the_cluster_is_born, setup, teardown)
 {
     int fd = ask_init(0);
-    assert_true(drive(bed.loop, asked, NULL));
+    assert_true(drive(bed.loop, asked, nullptr));
     assert_int_equal(asked_id, 4711);
     drive_for(bed.loop, 20);
     char byte;
@@ -409,9 +409,9 @@ UNIT_WITH(test_service__a_founding_past_its_deadline_is_not_begun, setup, teardo
 UNIT_WITH(test_service__a_founding_outlives_its_caller, setup, teardown)
 {
     int fd = ask_init(0);
-    assert_true(drive(bed.loop, asked, NULL));
+    assert_true(drive(bed.loop, asked, nullptr));
     (void)close(fd);
-    assert_true(drive(bed.loop, no_calls, NULL));
+    assert_true(drive(bed.loop, no_calls, nullptr));
     end_task(STATUS_OK);
 }
 
@@ -491,9 +491,9 @@ UNIT_WITH(test_service__a_snapshot_is_awaited_while_it_is_encoded, setup, teardo
     struct proto_request request = {.id = 1, .method = PROTO_METHOD_SNAPSHOT, .snapshot = KEPT};
     pending_count = UINT32_MAX;
     int fd = send_request(&request);
-    assert_true(drive(bed.loop, part_is_awaited, NULL));
+    assert_true(drive(bed.loop, part_is_awaited, nullptr));
     (void)close(fd);
-    assert_true(drive(bed.loop, no_calls, NULL));
+    assert_true(drive(bed.loop, no_calls, nullptr));
 
     request.deadline_ns = loop_clock_ns() + ms_to_ns(50);
     fd = send_request(&request);

@@ -131,7 +131,7 @@ UNIT_WITH(test_service__whoever_waits_says_so_in_4096_bytes, setup, teardown)
     api_stats(bed.api, &stats);
     assert_int_equal(stats.retained_len, 0);
     (void)close(fd);
-    assert_true(drive(bed.loop, nobody, NULL));
+    assert_true(drive(bed.loop, nobody, nullptr));
 
     fd = wait_with(API_SMALL_LEN + 1);
     struct buf in;

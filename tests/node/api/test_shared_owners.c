@@ -28,7 +28,7 @@ static void see(struct shared_owners *owners, const char *owner, int32_t first, 
 
 static void expect(struct shared_owners *owners, uint64_t now_ns, unsigned count, const char *name)
 {
-    const char *owner = NULL;
+    const char *owner = nullptr;
     assert_int_equal(shared_owners_count(owners, now_ns, &owner), count);
     assert_string_equal(owner, name);
 }

@@ -42,7 +42,7 @@ static unsigned read_table(struct row rows[ROWS_MAX])
     assert_non_null(file);
     unsigned count = 0;
     char line[128];
-    while (fgets(line, sizeof line, file) != NULL) {
+    while (fgets(line, sizeof line, file) != nullptr) {
         struct row row = {0};
         int cells = sscanf(line, " * | %23[a-z ]| %23[a-z ]| %23[a-z ]| %23[a-z ]|", row.peer,
                            row.self, row.leader, row.action);

@@ -51,7 +51,7 @@ static void refuses_at(const char *text, const char *where)
     if (parse(text, &config) != STATUS_INVALID) {
         fail_msg("accepted: %s", text);
     }
-    if (strncmp(error.text, where, strlen(where)) != 0 || strchr(error.text, '\n') != NULL) {
+    if (strncmp(error.text, where, strlen(where)) != 0 || strchr(error.text, '\n') != nullptr) {
         fail_msg("%s: says %s", text, error.text);
     }
 }
@@ -488,7 +488,7 @@ UNIT(test_config__a_join_token_is_printed_in_part)
 
 UNIT(test_config__the_sample_is_taken_and_has_the_defaults)
 {
-    char *argv[] = {"tenured", "--config", SAMPLE, "--check-config", NULL};
+    char *argv[] = {"tenured", "--config", SAMPLE, "--check-config", nullptr};
     struct config config;
     struct config defaults;
     enum options_mode mode;
@@ -513,12 +513,12 @@ UNIT(test_config__the_sample_is_taken_and_has_the_defaults)
     buf_append_u8(&sample, 0);
     (void)fclose(file);
     buf_append_u8(&printed, 0);
-    char *rest = NULL;
-    for (char *line = strtok_r((char *)printed.base, "\n", &rest); line != NULL;
-         line = strtok_r(NULL, "\n", &rest)) {
+    char *rest = nullptr;
+    for (char *line = strtok_r((char *)printed.base, "\n", &rest); line != nullptr;
+         line = strtok_r(nullptr, "\n", &rest)) {
         char start[80];
         (void)snprintf(start, sizeof start, "\n%.*s= ", (int)strcspn(line, "="), line);
-        if (strstr((const char *)sample.base, start) == NULL) {
+        if (strstr((const char *)sample.base, start) == nullptr) {
             fail_msg("not in the sample: %s", line);
         }
     }
@@ -533,7 +533,7 @@ static enum status read_line(struct config *config, const char *const *words)
     char *argv[80] = {"tenured"};
     int argc = 1;
     char copies[80][160];
-    for (; words[argc - 1] != NULL; argc++) {
+    for (; words[argc - 1] != nullptr; argc++) {
         (void)snprintf(copies[argc], sizeof copies[argc], "%s", words[argc - 1]);
         argv[argc] = copies[argc];
     }
@@ -542,7 +542,7 @@ static enum status read_line(struct config *config, const char *const *words)
     return options_read(argc, argv, config, &mode, &error);
 }
 
-#define LINE(config, ...) read_line((config), (const char *const[]){__VA_ARGS__, NULL})
+#define LINE(config, ...) read_line((config), (const char *const[]){__VA_ARGS__, nullptr})
 
 UNIT(test_options__no_turns_a_switch_off)
 {
@@ -666,8 +666,8 @@ UNIT(test_options__help_and_version_need_nothing_else)
 {
     struct config config;
     enum options_mode mode;
-    char *help[] = {"tenured", "--help", NULL};
-    char *version[] = {"tenured", "--version", NULL};
+    char *help[] = {"tenured", "--help", nullptr};
+    char *version[] = {"tenured", "--version", nullptr};
     assert_int_equal(options_read(2, help, &config, &mode, &error), STATUS_OK);
     assert_int_equal(mode, OPTIONS_MODE_HELP);
     assert_int_equal(options_read(2, (char *[]){"tenured", "-h"}, &config, &mode, &error),

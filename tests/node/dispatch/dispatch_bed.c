@@ -73,11 +73,11 @@ void bed_run(struct sim *sim, uint64_t ms)
 
 struct sim_node *bed_leader(struct sim *sim)
 {
-    struct sim_node *found = NULL;
+    struct sim_node *found = nullptr;
     for (unsigned i = 0; i < sim->config.nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
-        if (node->replica != NULL && !node->paused && node->view.serving &&
-            (found == NULL || node->view.term > found->view.term)) {
+        if (node->replica != nullptr && !node->paused && node->view.serving &&
+            (found == nullptr || node->view.term > found->view.term)) {
             found = node;
         }
     }
@@ -114,7 +114,7 @@ struct bed_call bed_call_of(enum proto_method method, const char *key, const cha
         .asked = {.method = method, .op = {.ns = slice_text("default")}},
         .item = {.key = slice_text(key)},
     };
-    if (owner != NULL) {
+    if (owner != nullptr) {
         call.asked.op.kind = proto_method_op(method);
         call.asked.op.owner = slice_text(owner);
         call.asked.op.ttl_ms = method == PROTO_METHOD_RELEASE ? 0 : 60000;
@@ -126,7 +126,7 @@ enum status bed_try(struct bed_call *call, struct sim_node *node, uint64_t deadl
 {
     uint64_t now_ns = node->sim->clock.now_ns;
     call->node = node;
-    if (call->item.key.base != NULL) {
+    if (call->item.key.base != nullptr) {
         call->asked.op.keys = &call->item;
         call->asked.op.key_count = 1;
     }

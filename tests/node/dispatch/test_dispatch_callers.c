@@ -31,7 +31,7 @@ static enum status release_after_take(struct sim *sim, struct sim_node *taker, u
     call.asked.op.remote = call.asked.op.ordered = true;
     bed_submit(&call, node, 5000);
     call.dispatch.caller_group = CALLER_GROUP_NO_TOKEN;
-    call.dispatch.client_waits = waits ? still_waits : NULL;
+    call.dispatch.client_waits = waits ? still_waits : nullptr;
     bed_finish(&call);
     return call.status;
 }
@@ -63,5 +63,5 @@ UNIT_WITH(test_dispatch__a_forward_under_an_outdated_policy_is_not_done, bed_set
     call.dispatch.is_revoked = true;
     bed_finish(&call);
     assert_int_equal(call.status, STATUS_CHANNEL_CLOSED);
-    assert_string_equal(bed_ask(spare, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "");
+    assert_string_equal(bed_ask(spare, PROTO_METHOD_OWNER, "k", nullptr).shown[0].owner, "");
 }

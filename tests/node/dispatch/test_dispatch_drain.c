@@ -17,7 +17,7 @@ UNIT_WITH(test_dispatch__drain_waits_for_what_is_under_way, bed_set_up, bed_tear
     bed_submit(&call, node, 1000);
     unsigned drained = 0;
     dispatch_drain(node->dispatch, sim->clock.now_ns + 5000 * SIM_MS, on_drained, &drained);
-    struct bed_call late = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call late = bed_call_of(PROTO_METHOD_OWNER, "k", nullptr);
     assert_int_equal(bed_try(&late, node, 1000), STATUS_CLOSING);
     assert_int_equal(drained, 0);
     bed_finish(&call);

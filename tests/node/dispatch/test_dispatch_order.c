@@ -82,7 +82,8 @@ static void on_transferred(void *ctx, enum status status)
 
 static void begin_transfer(struct sim_node *from, const struct sim_node *to)
 {
-    assert_int_equal(replica_transfer(from->replica, to->node_id, on_transferred, NULL), STATUS_OK);
+    assert_int_equal(replica_transfer(from->replica, to->node_id, on_transferred, nullptr),
+                     STATUS_OK);
     sim_turn_soon(from);
 }
 
@@ -144,7 +145,7 @@ static void lock_at(struct sim_node *node)
 
 static struct sim_connection *release_at(struct sim_node *node)
 {
-    struct sim_connection *release = send_write(node, PROTO_METHOD_RELEASE, "alice", NULL);
+    struct sim_connection *release = send_write(node, PROTO_METHOD_RELEASE, "alice", nullptr);
     bed_run(node->sim, 10);
     return release;
 }
@@ -216,7 +217,7 @@ static void release_at_a_deposed_leader(struct sim *sim, bool reads_notice_first
     struct sim_node *spare = &sim->nodes[BED_SPARE];
     lock_at(spare);
     sim_pause(deposed);
-    struct sim_connection *claim = send_write(spare, PROTO_METHOD_CLAIM, "carol", NULL);
+    struct sim_connection *claim = send_write(spare, PROTO_METHOD_CLAIM, "carol", nullptr);
     bed_run(sim, 10);
     sim_pause(spare);
     sim_ports_hang_up(claim, false);

@@ -56,7 +56,7 @@ UNIT_WITH(test_dispatch__f9_a_paused_leader_shows_nothing_old, bed_set_up, bed_t
     assert_int_equal(bed_ask(follower, PROTO_METHOD_TAKE, "k", "second").outcome,
                      OUTCOME_KIND_GRANTED);
     sim_resume(old);
-    struct bed_call owner = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call owner = bed_call_of(PROTO_METHOD_OWNER, "k", nullptr);
     bed_submit(&owner, old, 2000); /* before anything that waited for it is read */
     bed_finish(&owner);
     assert_true(owner.status == STATUS_OK ||
@@ -72,7 +72,7 @@ static uint64_t rounds_of_read(struct sim_node *node)
     const struct replica *leader = bed_leader(node->sim)->replica;
     struct replica_stats before;
     replica_stats(leader, &before);
-    struct bed_call owner = bed_ask(node, PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call owner = bed_ask(node, PROTO_METHOD_OWNER, "k", nullptr);
     assert_int_equal(owner.status, STATUS_OK);
     assert_string_equal(owner.shown[0].owner, "me");
     struct replica_stats after;
@@ -111,7 +111,7 @@ UNIT_WITH(test_dispatch__a_request_has_the_term_of_this_moment, bed_set_up, bed_
     buf_deinit(&bytes);
     struct replica_stats before;
     replica_stats(leader->replica, &before);
-    struct bed_call owner = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call owner = bed_call_of(PROTO_METHOD_OWNER, "k", nullptr);
     bed_submit(&owner, follower, 5000);
     bed_run(sim, 2);
     struct replica_stats after;
@@ -137,7 +137,7 @@ UNIT_WITH(test_dispatch__what_can_not_end_is_shown_as_it_was, bed_set_up, bed_te
         fake_disk_stall(sim->nodes[i].disk, true);
     }
     bed_run(sim, 300);
-    struct bed_call owner = bed_ask(leader, PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call owner = bed_ask(leader, PROTO_METHOD_OWNER, "k", nullptr);
     assert_int_equal(owner.status, STATUS_OK);
     assert_string_equal(owner.shown[0].owner, "first");
     assert_true(owner.clock_ms <= owner.expiry_ms);
@@ -187,7 +187,7 @@ UNIT_WITH(test_dispatch__a_read_after_a_restart_follows_the_last_process_s_write
     bed_run(sim, 5);
     sim_kill(node);
     sim_start(node);
-    struct bed_call read = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call read = bed_call_of(PROTO_METHOD_OWNER, "k", nullptr);
     bed_submit(&read, node, 5000);
     bed_run(sim, 400);
     for (unsigned i = 0; i < BED_SPARE; i++) {
@@ -196,6 +196,6 @@ UNIT_WITH(test_dispatch__a_read_after_a_restart_follows_the_last_process_s_write
     bed_finish(&read);
     assert_int_equal(read.status, STATUS_OK);
     bed_run(sim, 1000);
-    struct bed_call later = bed_ask(node, PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call later = bed_ask(node, PROTO_METHOD_OWNER, "k", nullptr);
     assert_string_equal(read.shown[0].owner, later.shown[0].owner);
 }

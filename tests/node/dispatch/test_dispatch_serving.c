@@ -29,10 +29,10 @@ UNIT_WITH(test_dispatch__every_kind_of_node_serves, bed_set_up, bed_tear_down)
                          OUTCOME_KIND_HELD);
     }
     for (unsigned i = 0; i < 3; i++) {
-        struct bed_call owner = bed_ask(nodes[i], PROTO_METHOD_OWNER, "b", NULL);
+        struct bed_call owner = bed_ask(nodes[i], PROTO_METHOD_OWNER, "b", nullptr);
         assert_int_equal(owner.status, STATUS_OK);
         assert_string_equal(owner.shown[0].owner, "me");
-        struct bed_call nobody = bed_ask(nodes[i], PROTO_METHOD_OWNER, "x", NULL);
+        struct bed_call nobody = bed_ask(nodes[i], PROTO_METHOD_OWNER, "x", nullptr);
         assert_string_equal(nobody.shown[0].key, "");
 
         assert_int_equal(leases_seen_by(nodes[i]), 3);
@@ -58,7 +58,7 @@ UNIT_WITH(test_dispatch__10000_keys_in_one_call, bed_set_up, bed_tear_down)
     struct sim *sim = *state;
     struct key_item *items = calloc(KEYS_MAX, sizeof *items);
     char(*names)[16] = calloc(KEYS_MAX, sizeof *names);
-    assert_true(items != NULL && names != NULL);
+    assert_true(items != nullptr && names != nullptr);
     for (unsigned i = 0; i < KEYS_MAX; i++) {
         (void)snprintf(names[i], sizeof names[i], "sandbox-%06u", i);
         items[i].key = slice_text(names[i]);
@@ -96,10 +96,10 @@ UNIT_WITH(test_dispatch__t10_a_newcomer_claims_what_has_ended, bed_set_up, bed_t
     bed_submit(&take, bed_leader(sim), 1000);
     bed_finish(&take);
     bed_run(sim, 150);
-    assert_string_equal(bed_ask(bed_follower(sim), PROTO_METHOD_OWNER, "k", NULL).shown[0].owner,
+    assert_string_equal(bed_ask(bed_follower(sim), PROTO_METHOD_OWNER, "k", nullptr).shown[0].owner,
                         "me");
     bed_run(sim, 200);
-    assert_string_equal(bed_ask(bed_follower(sim), PROTO_METHOD_OWNER, "k", NULL).shown[0].owner,
+    assert_string_equal(bed_ask(bed_follower(sim), PROTO_METHOD_OWNER, "k", nullptr).shown[0].owner,
                         "");
     assert_int_equal(bed_ask(&sim->nodes[BED_SPARE], PROTO_METHOD_CLAIM, "k", "new").outcome,
                      OUTCOME_KIND_GRANTED);

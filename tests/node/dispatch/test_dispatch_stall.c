@@ -23,7 +23,8 @@ static void on_transferred(void *ctx, enum status status)
 
 static void transfer(struct sim_node *from, const struct sim_node *to)
 {
-    assert_int_equal(replica_transfer(from->replica, to->node_id, on_transferred, NULL), STATUS_OK);
+    assert_int_equal(replica_transfer(from->replica, to->node_id, on_transferred, nullptr),
+                     STATUS_OK);
     sim_turn_soon(from);
 }
 
@@ -31,7 +32,7 @@ static void transfer(struct sim_node *from, const struct sim_node *to)
 static void assert_serves(struct sim_node *node, const char *key)
 {
     assert_int_equal(bed_ask(node, PROTO_METHOD_TAKE, key, "a").outcome, OUTCOME_KIND_GRANTED);
-    struct bed_call owner = bed_ask(node, PROTO_METHOD_OWNER, key, NULL);
+    struct bed_call owner = bed_ask(node, PROTO_METHOD_OWNER, key, nullptr);
     assert_int_equal(owner.status, STATUS_OK);
     assert_string_equal(owner.shown[0].owner, "a");
 }
@@ -74,7 +75,7 @@ UNIT_WITH(test_dispatch__a_stalled_leader_gives_way_at_once_and_votes_again, bed
     assert_serves(stalled, "first");
     bed_run(sim, 2350); /* an election timeout would end later */
     struct sim_node *next = bed_leader(sim);
-    assert_true(next != NULL && next != stalled);
+    assert_true(next != nullptr && next != stalled);
     assert_serves(stalled, "second");
 
     sim_pause(next);

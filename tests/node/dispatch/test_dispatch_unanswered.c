@@ -25,7 +25,7 @@ UNIT_WITH(test_dispatch__unknown_is_settled_by_the_next_leader, bed_set_up, bed_
     dispatch_stats(follower->dispatch, &stats);
     assert_int_equal(stats.settling, 1);
     /* Its owner's next call and a read of the key come after the settle. */
-    struct bed_call owner = bed_ask(follower, PROTO_METHOD_OWNER, "k", NULL);
+    struct bed_call owner = bed_ask(follower, PROTO_METHOD_OWNER, "k", nullptr);
     assert_int_equal(owner.status, STATUS_OK);
     assert_string_equal(owner.shown[0].owner, "");
     assert_ptr_not_equal(bed_leader(sim), old);
@@ -158,7 +158,7 @@ UNIT_WITH(test_dispatch__a_forward_that_waited_in_a_stall_is_not_done, bed_set_u
     dispatch_stats(leader->dispatch, &after);
     assert_true(after.forwards_refused > before.forwards_refused);
     bed_run(sim, 3000);
-    assert_string_equal(bed_ask(follower, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "");
+    assert_string_equal(bed_ask(follower, PROTO_METHOD_OWNER, "k", nullptr).shown[0].owner, "");
 }
 
 UNIT_WITH(test_dispatch__a_grant_that_reached_nobody_is_taken_back, bed_set_up, bed_tear_down)
@@ -173,7 +173,7 @@ UNIT_WITH(test_dispatch__a_grant_that_reached_nobody_is_taken_back, bed_set_up, 
         assert_int_equal(call.outcome, OUTCOME_KIND_GRANTED);
         dispatch_delivered(nodes[i]->dispatch, &call.dispatch, false, sim->clock.now_ns);
         sim_turn_soon(nodes[i]);
-        assert_string_equal(bed_ask(nodes[i], PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "");
+        assert_string_equal(bed_ask(nodes[i], PROTO_METHOD_OWNER, "k", nullptr).shown[0].owner, "");
     }
 }
 
@@ -195,7 +195,7 @@ UNIT_WITH(test_dispatch__an_abandoned_call_leaves_no_lease, bed_set_up, bed_tear
             dispatch_delivered(node->dispatch, &call.dispatch, false, sim->clock.now_ns);
         }
         sim_turn_soon(node);
-        assert_string_equal(bed_ask(node, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "");
+        assert_string_equal(bed_ask(node, PROTO_METHOD_OWNER, "k", nullptr).shown[0].owner, "");
         assert_int_equal(call.replies <= 1, 1);
     }
 }

@@ -32,7 +32,7 @@ static void on_origin(void *ctx, uint32_t place, struct slice bytes)
 static void apply(struct bed *bed, uint64_t stamp_ms, const struct command *command)
 {
     struct entry entry = {
-        .stamp_ms = stamp_ms, .commands = command, .command_count = command == NULL ? 0 : 1};
+        .stamp_ms = stamp_ms, .commands = command, .command_count = command == nullptr ? 0 : 1};
     fsm_apply(bed->fsm, ++bed->index, &entry, on_origin, &bed->origin);
 }
 
@@ -115,7 +115,7 @@ UNIT_WITH(test_read_reply__the_tables_clock_decides_what_is_there, set_up, tear_
     assert_true(read_reply_shows_due(bed->fsm, &bed->asked, 2001));
     read_reply_make(&bed->answer, bed->fsm, &bed->asked, 2001, &bed->reply);
     assert_non_null(bed->reply.leases[2].key.base);
-    apply(bed, 2001, NULL);
+    apply(bed, 2001, nullptr);
     assert_false(read_reply_shows_due(bed->fsm, &bed->asked, 2001));
     read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1900, &bed->reply);
     assert_null(bed->reply.leases[2].key.base);
@@ -126,7 +126,7 @@ UNIT_WITH(test_read_reply__pages_follow_each_other, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->asked.method = PROTO_METHOD_LIST;
-    bed->asked.op.keys = NULL;
+    bed->asked.op.keys = nullptr;
     bed->asked.op.key_count = 0;
     bed->asked.limit = 2;
     read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);

@@ -41,7 +41,8 @@ static void add(uint64_t key, uint64_t source, uint64_t count)
     recent_writes_add(&writes, op_of(OP_KIND_CLAIM, key, "v"), source, count);
 }
 
-UNIT_WITH(test_recent_writes__only_a_replacement_undoes_the_write_of_another_value, NULL, tear_down)
+UNIT_WITH(test_recent_writes__only_a_replacement_undoes_the_write_of_another_value, nullptr,
+          tear_down)
 {
     add(1, 7, 100);
     assert_int_equal(last_of(1, 8), 100);
@@ -50,7 +51,7 @@ UNIT_WITH(test_recent_writes__only_a_replacement_undoes_the_write_of_another_val
     assert_int_equal(recent_writes_last(&writes, op_of(OP_KIND_TAKE, 1, "other"), 8), 100);
 }
 
-UNIT_WITH(test_recent_writes__ten_thousand_other_locks_seldom_count, NULL, tear_down)
+UNIT_WITH(test_recent_writes__ten_thousand_other_locks_seldom_count, nullptr, tear_down)
 {
     for (uint64_t key = 1; key <= 110000; key++) {
         add(key, 7, key);
@@ -63,7 +64,7 @@ UNIT_WITH(test_recent_writes__ten_thousand_other_locks_seldom_count, NULL, tear_
     assert_in_range(wrong, 0, 10); /* one in a thousand */
 }
 
-UNIT_WITH(test_recent_writes__the_count_is_never_too_low, NULL, tear_down)
+UNIT_WITH(test_recent_writes__the_count_is_never_too_low, nullptr, tear_down)
 {
     const uint64_t key_count = 50000; /* more than the table keeps */
     uint64_t(*model)[SOURCES] = xcalloc(key_count, sizeof *model);

@@ -36,7 +36,7 @@ static struct gated_command propose_take(struct reestablish_gate *gate, const ch
 
 UNIT(test_reestablish_gate__knows_each_write_under_way_while_it_grows)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, 2);
     char keys[KEY_COUNT][8];
@@ -63,7 +63,7 @@ UNIT(test_reestablish_gate__knows_each_write_under_way_while_it_grows)
 
 UNIT(test_reestablish_gate__a_live_lease_never_waits)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, 2);
     struct ask ask = renewal;
@@ -81,7 +81,7 @@ UNIT(test_reestablish_gate__a_live_lease_never_waits)
 /* Returns the verdict on a lease that expired and was taken again, after so many later grants. */
 static enum gate_verdict verdict_after_grants(size_t cap, unsigned grant_count)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, cap);
     struct ask ask = renewal;
@@ -107,7 +107,7 @@ UNIT(test_reestablish_gate__refuses_a_harmless_grant_only_once_it_is_forgotten)
  * and A takes the key. */
 static enum gate_verdict verdict_after_lease_of(const char *first_owner)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, 8);
     struct ask ask = renewal;
@@ -132,7 +132,7 @@ UNIT(test_reestablish_gate__a_lost_lease_is_not_continued_through_another_owner)
 /* Returns the first outcome of a resent command of so many keys, whose first attempt was plain. */
 static enum outcome_kind outcome_of_resent(uint32_t key_count)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, 2);
     struct key_item items[2] = {{.key = slice_text("unused")}, {.key = slice_text("other")}};
@@ -161,7 +161,7 @@ UNIT(test_reestablish_gate__passes_on_an_earlier_lapsed_only_for_a_single_key)
 
 UNIT(test_reestablish_gate__corrects_a_copy_that_is_resent_while_a_plain_attempt_is_under_way)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     struct reestablish_gate gate;
     reestablish_gate_init(&gate, 2);
     uint64_t token = TAKE(driver, .owner = "A", .key = "live").token;
@@ -201,7 +201,7 @@ static struct result renew_all(struct driver *driver, uint64_t version, const st
     struct ask ask = {.owner = "A", .has_set_version = true, .set_version = version};
     struct op op = driver_op(OP_KIND_RENEW_ALL, &ask, &item);
     struct set_translation translation = set_versions_translate(driver->fsm, &op);
-    if (between != NULL) {
+    if (between != nullptr) {
         assert_int_equal(driver_run(driver, between).status, STATUS_OK);
     }
     struct result result = driver_run(driver, &op);
@@ -211,14 +211,14 @@ static struct result renew_all(struct driver *driver, uint64_t version, const st
 
 UNIT(test_set_versions__a_loss_during_a_renewal_is_reported_by_the_next)
 {
-    struct driver *driver = driver_create(NULL);
+    struct driver *driver = driver_create(nullptr);
     (void)TAKE(driver, .owner = "A", .key = "k");
-    uint64_t version = renew_all(driver, 0, NULL).set_version;
-    assert_false(renew_all(driver, version, NULL).list_again);
+    uint64_t version = renew_all(driver, 0, nullptr).set_version;
+    assert_false(renew_all(driver, version, nullptr).list_again);
     driver->clock_ms += 10;
     version = renew_all(driver, version, &(struct op){.kind = OP_KIND_LOSS}).set_version;
-    struct result result = renew_all(driver, version, NULL);
+    struct result result = renew_all(driver, version, nullptr);
     assert_true(result.list_again);
-    assert_false(renew_all(driver, result.set_version, NULL).list_again);
+    assert_false(renew_all(driver, result.set_version, nullptr).list_again);
     driver_destroy(driver);
 }

@@ -41,7 +41,7 @@ static bool last_change_hits(uint16_t group)
     return revocations_since(&revocations, group, policy.version - 1);
 }
 
-UNIT_WITH(test_revocations__only_the_principal_that_loses_is_hit, NULL, teardown)
+UNIT_WITH(test_revocations__only_the_principal_that_loses_is_hit, nullptr, teardown)
 {
     apply_change(false, rule_of("app", ACCESS_ROLE_TAKE, ""));
     apply_change(false, rule_of("other", ACCESS_ROLE_TAKE, ""));
@@ -54,7 +54,8 @@ UNIT_WITH(test_revocations__only_the_principal_that_loses_is_hit, NULL, teardown
     assert_false(revocations_since(&revocations, CALLER_GROUP_NO_TOKEN, 0));
 }
 
-UNIT_WITH(test_revocations__a_caller_without_a_token_is_hit_where_it_needs_a_rule, NULL, teardown)
+UNIT_WITH(test_revocations__a_caller_without_a_token_is_hit_where_it_needs_a_rule, nullptr,
+          teardown)
 {
     apply_change(false, rule_of("app", ACCESS_ROLE_MANAGE, ""));
     apply_change(false, rule_of("app", ACCESS_ROLE_TAKE, ""));
@@ -66,7 +67,7 @@ UNIT_WITH(test_revocations__a_caller_without_a_token_is_hit_where_it_needs_a_rul
     assert_true(last_change_hits(CALLER_GROUP_NO_TOKEN));
 }
 
-UNIT_WITH(test_revocations__what_is_unknown_hits_all_but_the_administrator, NULL, teardown)
+UNIT_WITH(test_revocations__what_is_unknown_hits_all_but_the_administrator, nullptr, teardown)
 {
     revocations_note(&revocations, &policy, &(struct policy){.version = 5});
     assert_true(revocations_since(&revocations, APP, 4));

@@ -88,7 +88,7 @@ static void replace_table(struct history *history)
         break;
     }
     driver_destroy(history->driver);
-    struct driver *driver = history->driver = driver_create(NULL);
+    struct driver *driver = history->driver = driver_create(nullptr);
     assert_int_equal(driver_run(driver, &op).status, STATUS_OK);
     driver->origin = driver_run(driver, &(struct op){.kind = OP_KIND_OPEN_ORIGIN}).origin;
     history->is_state_lost = true;
@@ -124,7 +124,7 @@ UNIT(test_set_versions__no_loss_is_hidden_in_seeded_histories)
 {
     unsigned named_count = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        struct history history = {.seed = seed, .driver = driver_create(NULL)};
+        struct history history = {.seed = seed, .driver = driver_create(nullptr)};
         rng_init(&history.rng, seed);
         renew_all(&history);
         for (unsigned step = 0; step < STEPS; step++) {

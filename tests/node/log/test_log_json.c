@@ -33,7 +33,7 @@ UNIT(test_log_json__numbers_are_numbers_and_ids_are_strings)
     assert_string_equal(
         json_of(fields, 4, 3),
         ",\"suppressed\":3,\"n\":5,\"i\":-5,\"id\":\"0000000000000010\",\"t\":\"5\"}\n");
-    assert_string_equal(json_of(NULL, 0, 0), "}\n");
+    assert_string_equal(json_of(nullptr, 0, 0), "}\n");
 }
 
 UNIT(test_log_json__any_bytes_become_printable_ascii)

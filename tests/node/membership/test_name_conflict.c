@@ -33,7 +33,7 @@ UNIT(test_name_conflict__a_shared_name_is_found)
     static const struct member_about nameless = {.address = "10.0.0.6:1"};
     static const struct member_about nameless_too = {.address = "10.0.0.7:1"};
     const struct member_about *abouts[] = {
-        &a, &b, &ungiven, &ungiven_too, &nameless, &nameless_too, NULL, &a};
+        &a, &b, &ungiven, &ungiven_too, &nameless, &nameless_too, nullptr, &a};
     struct members_row rows[8];
     for (unsigned i = 0; i < 8; i++) {
         rows[i] = (struct members_row){.id = i + 1, .configured = true, .about = abouts[i]};

@@ -24,7 +24,7 @@ static void draw(struct picture *picture, const char *text)
     *picture = (struct picture){0};
     picture->view =
         (struct roles_view){.members = picture->members, .voters_wanted = 3, .replace_after_ns = 1};
-    struct roles_member *member = NULL;
+    struct roles_member *member = nullptr;
     for (const char *at = text; *at != '\0'; at++) {
         if (*at >= '1' && *at <= '9') {
             member = &picture->members[picture->view.count++];
@@ -74,7 +74,7 @@ static void judge_rows(const struct row *rows, size_t count)
         reconfig_validate(&row->order, &picture.view, TERM, &verdict);
         if (verdict.status != row->status || verdict.step != row->step ||
             (row->status == STATUS_OK && verdict.state != row->state) ||
-            strstr(verdict.text, row->text) == NULL) {
+            strstr(verdict.text, row->text) == nullptr) {
             fail_msg("row %zu, %s: status %s, state %d, step %d: %s", i, row->picture,
                      status_name(verdict.status), (int)verdict.state, (int)verdict.step,
                      verdict.text);

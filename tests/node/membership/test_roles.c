@@ -26,7 +26,7 @@
 
 static struct roles_member parse_member(const char **text)
 {
-    char *end = NULL;
+    char *end = nullptr;
     struct roles_member member = {
         .id = strtoull(*text, &end, 10), .may_vote = true, .reachable = true};
     member.role = *end == 'V' ? ROLE_VOTER : *end == 'o' ? ROLE_SPARE : ROLE_STANDBY;
@@ -814,8 +814,8 @@ UNIT(test_roles__the_dead_are_replaced_by_whoever_is_left)
         }
         rest(&walk);
         for (unsigned left = MEMBERS_MAX; left > walk.view.voters_wanted; left--) {
-            struct roles_member *victim = NULL;
-            while (victim == NULL || !victim->reachable) {
+            struct roles_member *victim = nullptr;
+            while (victim == nullptr || !victim->reachable) {
                 victim = &walk.members[1 + rng_below(&walk.rng, MEMBERS_MAX - 1)];
             }
             victim->reachable = false;

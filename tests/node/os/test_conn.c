@@ -86,7 +86,7 @@ static void send_every_cut(enum room room, bool fails)
     for (size_t i = 0; i < sizeof stream; i++) {
         stream[i] = (uint8_t)(i % 251);
     }
-    struct loop *loop = NULL;
+    struct loop *loop = nullptr;
     assert_int_equal(loop_create(&loop), STATUS_OK);
     struct conn_pool pool;
     conn_pool_init(&pool, loop, CONN_READ_LEN);

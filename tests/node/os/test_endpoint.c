@@ -88,7 +88,7 @@ static void expect_choice(const char *listen, const char *present, const char *f
         found += len + (found[len] == ' ' ? 1 : 0);
     }
     char text[ADDRESS_TEXT_LEN] = "";
-    if (endpoint_choose(all, count, &at, has_told ? &told : NULL, &chosen)) {
+    if (endpoint_choose(all, count, &at, has_told ? &told : nullptr, &chosen)) {
         address_format(&chosen, text);
     }
     assert_string_equal(text, expected);

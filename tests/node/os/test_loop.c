@@ -128,10 +128,10 @@ UNIT_WITH(test_loop__turn_ends_run_after_foreign_handles_timers_and_input, setup
     (void)uv_run(uv, UV_RUN_NOWAIT);
     assert_string_equal(trace->text, "peEiceE");
 
-    uv_close((uv_handle_t *)&prepare, NULL);
-    uv_close((uv_handle_t *)&check, NULL);
-    uv_close((uv_handle_t *)&timer, NULL);
-    uv_close((uv_handle_t *)&async, NULL);
+    uv_close((uv_handle_t *)&prepare, nullptr);
+    uv_close((uv_handle_t *)&check, nullptr);
+    uv_close((uv_handle_t *)&timer, nullptr);
+    uv_close((uv_handle_t *)&async, nullptr);
     (void)uv_run(uv, UV_RUN_NOWAIT);
 }
 
@@ -171,7 +171,7 @@ UNIT_WITH(test_loop__a_timer_runs_after_the_input_of_its_turn, setup, teardown)
     (void)uv_run(uv, UV_RUN_NOWAIT);
     assert_string_equal(trace->text, "eiTe");
     loop_timer_destroy(trace->timer);
-    uv_close((uv_handle_t *)&async, NULL);
+    uv_close((uv_handle_t *)&async, nullptr);
     (void)uv_run(uv, UV_RUN_NOWAIT);
 }
 
@@ -326,7 +326,7 @@ UNIT_WITH(test_loop__a_stall_within_a_turn_is_seen_when_the_clock_is_refreshed, 
     assert_true(input.after_ns - input.before_ns >= ms_to_ns(80));
     assert_true(input.stall_ns >= ms_to_ns(80));
     assert_true(trace->now_ns >= input.after_ns); /* the turn's end too */
-    uv_close((uv_handle_t *)&async, NULL);
+    uv_close((uv_handle_t *)&async, nullptr);
     (void)uv_run(loop_uv(trace->loop), UV_RUN_NOWAIT);
 }
 
@@ -352,7 +352,7 @@ UNIT_WITH(test_loop__a_stopped_process_is_a_stall, setup, teardown)
         stall_ns = loop_stall_ns(trace->loop);
     }
     assert_true(stall_ns >= ms_to_ns(240));
-    assert_int_equal(waitpid(helper, NULL, 0), helper);
+    assert_int_equal(waitpid(helper, nullptr, 0), helper);
 }
 
 static void on_alarm_signal(int signal_number)
@@ -462,7 +462,7 @@ static void close_with_closing_handle(void)
     uv_timer_t timer;
     if (loop_create(&loop) == STATUS_OK) {
         uv_timer_init(loop_uv(loop), &timer);
-        uv_close((uv_handle_t *)&timer, NULL);
+        uv_close((uv_handle_t *)&timer, nullptr);
         loop_close(loop);
         loop_destroy(loop);
     }

@@ -22,7 +22,7 @@ void bed_init(struct bed *bed, uint64_t seed)
     bed->fsm = fsm_create();
     bed->sendings = calloc(BED_SENDINGS_MAX, sizeof *bed->sendings);
     bed->calls = calloc(BED_CALLS_MAX, sizeof *bed->calls);
-    CHECK(bed->sendings != NULL && bed->calls != NULL);
+    CHECK(bed->sendings != nullptr && bed->calls != nullptr);
     born(bed);
     bed_lead(bed, 1);
 }
@@ -45,7 +45,7 @@ void bed_deinit(struct bed *bed)
 int bed_set_up(void **state)
 {
     struct bed *bed = calloc(1, sizeof *bed);
-    CHECK(bed != NULL);
+    CHECK(bed != nullptr);
     bed_init(bed, 42);
     *state = bed;
     return 0;
@@ -144,7 +144,7 @@ uint32_t bed_renew(struct bed *bed, const char *key, const char *owner, uint64_t
 
 uint32_t bed_owner(struct bed *bed, const char *key, uint64_t deadline_ms)
 {
-    return submit_one(bed, PROTO_METHOD_OWNER, key, NULL, deadline_ms);
+    return submit_one(bed, PROTO_METHOD_OWNER, key, nullptr, deadline_ms);
 }
 
 uint32_t bed_claim_waiting(struct bed *bed, const char *key, const char *owner, uint64_t wait_ms,
@@ -216,17 +216,17 @@ enum status bed_submit(struct bed *bed, const struct proto_request *asked, uint6
 
 void bed_deliver(struct bed *bed, uint32_t call, bool wholly)
 {
-    CHECK(bed->calls[call].request != NULL && bed->calls[call].replies == 1);
+    CHECK(bed->calls[call].request != nullptr && bed->calls[call].replies == 1);
     router_delivered(bed->router, bed->calls[call].request, wholly, bed->now_ns);
-    bed->calls[call].request = NULL;
+    bed->calls[call].request = nullptr;
     bed_turn(bed);
 }
 
 void bed_abandon(struct bed *bed, uint32_t call)
 {
-    CHECK(bed->calls[call].request != NULL && bed->calls[call].replies == 0);
+    CHECK(bed->calls[call].request != nullptr && bed->calls[call].replies == 0);
     router_abandon(bed->router, bed->calls[call].request, bed->now_ns);
-    bed->calls[call].request = NULL;
+    bed->calls[call].request = nullptr;
     /* What was asked may be gone from now on. */
     memset(&bed->calls[call].asked, 0xa5, sizeof bed->calls[call].asked);
     bed_turn(bed);
@@ -321,7 +321,7 @@ static void born(struct bed *bed)
                                      .token_floor = 1000,
                                      .settings = settings_default()}};
     struct entry entry = {.stamp_ms = bed->clock_ms, .commands = &command, .command_count = 1};
-    fsm_apply(bed->fsm, ++bed->index, &entry, NULL, NULL);
+    fsm_apply(bed->fsm, ++bed->index, &entry, nullptr, nullptr);
 }
 
 static bool withdraw(void *ctx, void *proposal)
@@ -377,19 +377,19 @@ static void keep_reply(struct bed *bed, struct request *request, const struct pr
         call->held_before = reply->outcomes[0].outcome.held_before;
         struct slice holder = reply->outcomes[0].outcome.holder.owner;
         (void)snprintf(call->holder, sizeof call->holder, "%.*s", (int)holder.len,
-                       holder.base == NULL ? "" : (const char *)holder.base);
+                       holder.base == nullptr ? "" : (const char *)holder.base);
         struct slice blocked = reply->outcomes[0].outcome.blocked.key;
         (void)snprintf(call->blocked, sizeof call->blocked, "%.*s", (int)blocked.len,
-                       blocked.base == NULL ? "" : (const char *)blocked.base);
+                       blocked.base == nullptr ? "" : (const char *)blocked.base);
         call->outcomes = calloc(reply->outcome_count, sizeof *call->outcomes);
-        CHECK(call->outcomes != NULL);
+        CHECK(call->outcomes != nullptr);
         for (uint32_t i = 0; i < reply->outcome_count; i++) {
             call->outcomes[i] = reply->outcomes[i].outcome.kind;
         }
     }
     if (!bed->keep_replies) {
         router_delivered(bed->router, request, true, bed->now_ns);
-        call->request = NULL;
+        call->request = nullptr;
     }
     /* What was asked may be gone after its reply. */
     memset(&call->asked, 0xa5, sizeof call->asked);
@@ -462,7 +462,7 @@ struct proto_request bed_request(struct bed *bed, enum proto_method method, cons
         .method = method,
         .op = {.ns = slice_text(NAMESPACE_DEFAULT), .keys = &call->key, .key_count = 1},
     };
-    if (owner != NULL) {
+    if (owner != nullptr) {
         (void)snprintf(call->owner_text, sizeof call->owner_text, "%s", owner);
         asked.op.owner = slice_text(call->owner_text);
         asked.op.ttl_ms = 60000;

@@ -39,8 +39,8 @@ UNIT(test_barriers__owner_keys_and_pages_of_one_namespace)
     assert_true(reads(&holds, "ns", "a") && reads(&holds, "ns", "b"));
     assert_false(reads(&holds, "ns", "c"));
     assert_false(reads(&holds, "other", "a"));
-    assert_true(barriers_block_read(&holds, slice_text("ns"), NULL, 0));
-    assert_false(barriers_block_read(&holds, slice_text("other"), NULL, 0));
+    assert_true(barriers_block_read(&holds, slice_text("ns"), nullptr, 0));
+    assert_false(barriers_block_read(&holds, slice_text("other"), nullptr, 0));
     barriers_remove(&holds, &hold);
     hold_clear(&hold);
     assert_false(owns(&holds, "ns", "me") || reads(&holds, "ns", "a"));
@@ -51,7 +51,7 @@ UNIT(test_barriers__without_keys_every_read_of_the_namespace_waits)
 {
     struct barriers holds;
     barriers_init(&holds);
-    struct op op = op_of("ns", "me", NULL, 0);
+    struct op op = op_of("ns", "me", nullptr, 0);
     struct hold hold = {0};
     hold_make(&hold, &op);
     barriers_add(&holds, &hold);

@@ -45,7 +45,7 @@ static void soak_abandon(struct bed *bed, struct rng *rng)
         return;
     }
     uint32_t call = (uint32_t)rng_below(rng, bed->call_count);
-    if (bed->calls[call].request != NULL && bed->calls[call].replies == 0) {
+    if (bed->calls[call].request != nullptr && bed->calls[call].replies == 0) {
         bed_abandon(bed, call);
     }
 }
@@ -139,7 +139,7 @@ UNIT(test_router__chance_finds_no_lie)
             struct bed_call *call = &bed->calls[i];
             char key[16];
             (void)snprintf(key, sizeof key, "k%u", i);
-            bool there = bed_holder(bed, key).base != NULL;
+            bool there = bed_holder(bed, key).base != nullptr;
             if (call->replies == 0) { /* abandoned */
                 assert_false(there);
                 continue;
@@ -171,7 +171,7 @@ static void soak_release(struct bed *bed, struct rng *rng)
     char owner[24];
     (void)snprintf(key, sizeof key, "w%u", (unsigned)rng_below(rng, 5));
     struct slice holder = bed_holder(bed, key);
-    if (holder.base == NULL) {
+    if (holder.base == nullptr) {
         return;
     }
     (void)snprintf(owner, sizeof owner, "%.*s", (int)holder.len, (const char *)holder.base);

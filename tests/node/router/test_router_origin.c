@@ -55,8 +55,8 @@ static void forget_origins(struct bed *bed)
 {
     bed->clock_ms += ORIGIN_RETENTION_MS_DEFAULT + 1;
     struct entry entry = {.stamp_ms = bed->clock_ms};
-    fsm_apply(bed->fsm, ++bed->index, &entry, NULL, NULL);
-    fsm_apply(bed->fsm, ++bed->index, &entry, NULL, NULL);
+    fsm_apply(bed->fsm, ++bed->index, &entry, nullptr, nullptr);
+    fsm_apply(bed->fsm, ++bed->index, &entry, nullptr, nullptr);
 }
 
 UNIT_WITH(test_router__sent_once_goes_again_under_a_new_origin, bed_set_up, bed_tear_down)

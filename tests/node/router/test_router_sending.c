@@ -225,9 +225,9 @@ UNIT_WITH(test_router__the_end_answers_everything_once, bed_set_up, bed_tear_dow
     bed_orphan(bed);
     uint32_t unsent = bed_take(bed, "l", "b", 5000);
     router_close(bed->router);
-    struct request *request = NULL;
+    struct request *request = nullptr;
     struct proto_request asked = {.method = PROTO_METHOD_COUNT};
-    assert_int_equal(router_submit(bed->router, &asked, UINT64_MAX, NULL, &request),
+    assert_int_equal(router_submit(bed->router, &asked, UINT64_MAX, nullptr, &request),
                      STATUS_CLOSING);
     bed_turn(bed);
     assert_int_equal(bed->calls[sent].replies, 0);

@@ -150,7 +150,7 @@ UNIT_WITH(test_router__a_withdrawal_holds_back_only_what_it_could_harm, bed_set_
     uint32_t withdrawal = bed->sending_count - 1;
     assert_int_equal(last_sent(bed), OP_KIND_WITHDRAW);
     ask(bed, "a", 700, false);
-    struct proto_request describe = bed_request(bed, PROTO_METHOD_DESCRIBE, "k", NULL);
+    struct proto_request describe = bed_request(bed, PROTO_METHOD_DESCRIBE, "k", nullptr);
     submit(bed, &describe);
     assert_int_equal(last_sent(bed), OP_KIND_WITHDRAW);
     assert_int_equal(bed->reads_asked_here, 0);

@@ -119,19 +119,19 @@ static void changed(struct bed *bed, enum change_kind kind, const char *owner, u
 /* Who is submitted again now; NULL: nobody. */
 static struct asker *submitted(struct bed *bed)
 {
-    void *request = NULL;
+    void *request = nullptr;
     enum waiters_step step = waiters_next(bed->waiters, T0, &request);
     assert_int_not_equal(step, WAITERS_STEP_ANSWER);
-    return step == WAITERS_STEP_SUBMIT ? request : NULL;
+    return step == WAITERS_STEP_SUBMIT ? request : nullptr;
 }
 
 /* Whose wait has ended. */
 static struct asker *ended(struct bed *bed, uint64_t now_ns)
 {
-    void *request = NULL;
+    void *request = nullptr;
     enum waiters_step step = waiters_next(bed->waiters, now_ns, &request);
     assert_int_not_equal(step, WAITERS_STEP_SUBMIT);
-    return step == WAITERS_STEP_ANSWER ? request : NULL;
+    return step == WAITERS_STEP_ANSWER ? request : nullptr;
 }
 
 UNIT(test_waiters__one_after_the_other_in_order_of_arrival)
@@ -214,7 +214,7 @@ UNIT(test_waiters__grace_ends_to_the_millisecond)
     assert_true(graced(&bed, &b, UINT64_MAX, 12));
     assert_null(submitted(&bed));
     assert_int_equal(waiters_next_timer_ns(bed.waiters), T0 + 200 * MS);
-    void *request = NULL;
+    void *request = nullptr;
     assert_int_equal(waiters_next(bed.waiters, T0 + 200 * MS - 1, &request), WAITERS_STEP_NONE);
     assert_int_equal(waiters_next(bed.waiters, T0 + 200 * MS, &request), WAITERS_STEP_SUBMIT);
     assert_ptr_equal(request, &a);
@@ -461,7 +461,7 @@ UNIT(test_waiters__many_wait_and_each_release_costs_one_submission)
     struct key_item item = {.key = slice_text("k")};
     struct op op = {.kind = OP_KIND_TAKE, .ns = slice_text("ns"), .keys = &item, .key_count = 1};
     op.owner = slice_text("one more");
-    assert_null(waiters_add(bed.waiters, &op, T0, T0 + MS, NULL));
+    assert_null(waiters_add(bed.waiters, &op, T0, T0 + MS, nullptr));
     for (uint32_t i = 0; i < WAITERS_MAX; i++) {
         changed(&bed, CHANGE_KIND_RELEASED, "x", 10 + 2 * i);
         assert_ptr_equal(submitted(&bed), &askers[i]);
@@ -502,18 +502,18 @@ static void far_change(struct far_key *far, enum change_kind kind, const char *o
     far->changes[far->change_count].kind = kind;
     far->changes[far->change_count].owner = owner;
     far->changes[far->change_count++].index = far->index;
-    far->holder = kind == CHANGE_KIND_RELEASED ? NULL : owner;
+    far->holder = kind == CHANGE_KIND_RELEASED ? nullptr : owner;
 }
 
 static void far_ask(struct far_key *far, struct asker *asker)
 {
-    bool refused = far->holder != NULL && far->holder != asker->owner;
+    bool refused = far->holder != nullptr && far->holder != asker->owner;
     far->index++;
     far->answers[far->answer_count].asker = asker;
-    far->answers[far->answer_count].holder = refused ? far->holder : NULL;
+    far->answers[far->answer_count].holder = refused ? far->holder : nullptr;
     far->answers[far->answer_count++].index = far->index;
     if (!refused) {
-        far_change(far, far->holder == NULL ? CHANGE_KIND_GRANTED : CHANGE_KIND_REGRANTED,
+        far_change(far, far->holder == nullptr ? CHANGE_KIND_GRANTED : CHANGE_KIND_REGRANTED,
                    asker->owner);
     }
 }
@@ -525,9 +525,9 @@ static bool far_tell(struct far_key *far)
         (far->changes_told == far->change_count || rng_chance(&far->rng, 500))) {
         uint64_t i = rng_below(&far->rng, far->answer_count);
         struct asker *asker = far->answers[i].asker;
-        if (far->answers[i].holder == NULL) {
+        if (far->answers[i].holder == nullptr) {
             granted(&far->bed, asker, far->answers[i].index);
-            asker->waiter = NULL;
+            asker->waiter = nullptr;
         } else {
             assert_true(held(&far->bed, asker, far->answers[i].holder, far->answers[i].index));
         }
@@ -539,7 +539,7 @@ static bool far_tell(struct far_key *far)
         return false;
     }
     struct asker *next;
-    while ((next = submitted(&far->bed)) != NULL) {
+    while ((next = submitted(&far->bed)) != nullptr) {
         far_ask(far, next);
     }
     return true;
@@ -552,7 +552,7 @@ static unsigned far_rest(struct far_key *far, const struct asker *askers, unsign
     }
     unsigned waiting = 0;
     for (unsigned i = 0; i < count; i++) {
-        if (askers[i].waiter != NULL) {
+        if (askers[i].waiter != nullptr) {
             waiting++;
             assert_non_null(far->holder);
             assert_ptr_not_equal(far->holder, askers[i].owner);
@@ -578,7 +578,7 @@ UNIT(test_waiters__nobody_is_forgotten_whatever_comes_first)
         do {
             for (unsigned step = rng_below(&far->rng, 2) == 0 ? 1 : 9; step > 0; step--) {
                 far->index++;
-                if (far->holder != NULL) {
+                if (far->holder != nullptr) {
                     far_change(far, CHANGE_KIND_RELEASED, far->holder);
                 } else if (rng_chance(&far->rng, 300)) {
                     far_change(far, CHANGE_KIND_GRANTED, "y");

@@ -48,12 +48,12 @@ static void note(struct bed *bed, const char *ns, const char *key, const char *o
                  const char *loser)
 {
     struct change change = {
-        .kind = loser == NULL ? CHANGE_KIND_GRANTED : CHANGE_KIND_TRANSFERRED,
+        .kind = loser == nullptr ? CHANGE_KIND_GRANTED : CHANGE_KIND_TRANSFERRED,
         .position = {.index = bed->index + 1, .place = changes_count(bed->changes)},
         .ns = slice_text(ns),
         .key = slice_text(key),
         .owner = slice_text(owner),
-        .previous_owner = loser == NULL ? slice_from(NULL, 0) : slice_text(loser),
+        .previous_owner = loser == nullptr ? slice_from(nullptr, 0) : slice_text(loser),
     };
     changes_add(bed->changes, &change);
 }
@@ -68,7 +68,7 @@ static void apply(struct bed *bed)
 static void apply_many(struct bed *bed, uint32_t count, const char *key)
 {
     for (uint32_t i = 0; i < count; i++) {
-        note(bed, "ns", key, "o", NULL);
+        note(bed, "ns", key, "o", nullptr);
     }
     apply(bed);
 }
@@ -117,26 +117,26 @@ UNIT(test_watchers__changes_come_in_order_to_whom_they_concern)
         const char *owner;
         const char *keys; /* what it is given */
     } cases[] = {
-        {NULL, NULL, NULL, "a1 a2 b1 a1 "}, {"one", NULL, NULL, "a1 a2 b1 "},
-        {"one", "a", NULL, "a1 a2 "},       {"two", "b", NULL, ""},
-        {NULL, "a1", NULL, "a1 a1 "},       {NULL, NULL, "me", "a2 b1 a1 "},
-        {"one", NULL, "you", "a1 a2 "},     {NULL, NULL, "m", ""},
+        {nullptr, nullptr, nullptr, "a1 a2 b1 a1 "}, {"one", nullptr, nullptr, "a1 a2 b1 "},
+        {"one", "a", nullptr, "a1 a2 "},       {"two", "b", nullptr, ""},
+        {nullptr, "a1", nullptr, "a1 a1 "},       {nullptr, nullptr, "me", "a2 b1 a1 "},
+        {"one", nullptr, "you", "a1 a2 "},     {nullptr, nullptr, "m", ""},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct bed *bed = bed_new();
         struct watch watch = {.stream = bed};
-        watch.ns = cases[i].ns == NULL ? watch.ns : slice_text(cases[i].ns);
-        watch.prefix = cases[i].prefix == NULL ? watch.prefix : slice_text(cases[i].prefix);
-        watch.owner = cases[i].owner == NULL ? watch.owner : slice_text(cases[i].owner);
+        watch.ns = cases[i].ns == nullptr ? watch.ns : slice_text(cases[i].ns);
+        watch.prefix = cases[i].prefix == nullptr ? watch.prefix : slice_text(cases[i].prefix);
+        watch.owner = cases[i].owner == nullptr ? watch.owner : slice_text(cases[i].owner);
         assert_non_null(watchers_add(bed->watchers, &bed->reader, &watch));
         expect_part(bed, 0, BEGIN_INDEX + 1);
-        note(bed, "one", "a1", "you", NULL);
+        note(bed, "one", "a1", "you", nullptr);
         note(bed, "one", "a2", "you", "me"); /* the loser is told */
         apply(bed);
         apply(bed); /* nothing changed */
-        note(bed, "one", "b1", "me", NULL);
+        note(bed, "one", "b1", "me", nullptr);
         apply(bed);
-        note(bed, "two", "a1", "me", NULL);
+        note(bed, "two", "a1", "me", nullptr);
         apply(bed);
         char keys[32] = "";
         while (step(bed) == WATCH_STEP_PART) {
@@ -403,7 +403,7 @@ UNIT(test_watchers__nothing_is_missed_however_often_it_breaks)
             for (uint64_t n = i < 300 ? rng_below(&rng, 4) * rng_below(&rng, 200) : 0; n > 0; n--) {
                 char key[24];
                 (void)snprintf(key, sizeof key, "%llu", (unsigned long long)made++);
-                note(bed, "ns", key, "o", NULL);
+                note(bed, "ns", key, "o", nullptr);
             }
             apply(bed);
             if (rng_chance(&rng, 300)) {
@@ -417,7 +417,8 @@ UNIT(test_watchers__nothing_is_missed_however_often_it_breaks)
                 continue;
             }
             for (uint32_t j = 0; j < bed->part.change_count; j++) {
-                uint64_t number = strtoull((const char *)bed->part.changes[j].key.base, NULL, 10);
+                uint64_t number =
+                    strtoull((const char *)bed->part.changes[j].key.base, nullptr, 10);
                 assert_true(number <= due);
                 due += number == due ? 1 : 0;
             }

@@ -46,7 +46,7 @@ static enum node_exit run(struct place *place, const char *words)
     char *argv[WORDS_MAX] = {(char[]){"tenured"}};
     int argc = 1;
     (void)snprintf(line, sizeof line, "%s", words);
-    for (char *at = line, *word = NULL; (word = strsep(&at, " ")) != NULL;) {
+    for (char *at = line, *word = nullptr; (word = strsep(&at, " ")) != nullptr;) {
         argv[argc++] = word;
     }
     assert_true(offline_asked(argc, argv));
@@ -55,7 +55,7 @@ static enum node_exit run(struct place *place, const char *words)
     int kept_err = dup(STDERR_FILENO);
     FILE *out = tmpfile();
     FILE *err = tmpfile();
-    assert_true(out != NULL && err != NULL);
+    assert_true(out != nullptr && err != nullptr);
     (void)dup2(fileno(out), STDOUT_FILENO);
     (void)dup2(fileno(err), STDERR_FILENO);
     enum node_exit code = offline_run(argc, argv);
@@ -78,7 +78,7 @@ static enum node_exit run_on(struct place *place, const char *format, const char
 
 static void expect(const char *text, const char *part)
 {
-    if (strstr(text, part) == NULL) {
+    if (strstr(text, part) == nullptr) {
         fail_msg("no \"%s\" in: %s", part, text);
     }
 }
@@ -122,7 +122,7 @@ static int set_up(void **state)
     const struct entry entry = {.commands = &birth, .command_count = 1};
     struct fsm *fsm = fsm_create();
     struct buf bytes;
-    fsm_apply(fsm, 2, &entry, NULL, NULL);
+    fsm_apply(fsm, 2, &entry, nullptr, nullptr);
     buf_init(&bytes, 1u << 20);
     snapshot_encode(fsm, &bytes);
     write_file(place->snapshot, buf_slice(&bytes));
@@ -268,7 +268,7 @@ static uint64_t token_after(struct place *place, bool is_restore, uint64_t floor
                    is_restore ? "--data" : "--recover", place->data, option);
     assert_int_equal(run(place, line), NODE_EXIT_STOPPED);
     expect(place->out, "\ntoken: ");
-    return strtoull(strstr(place->out, "\ntoken: ") + strlen("\ntoken: "), NULL, 10);
+    return strtoull(strstr(place->out, "\ntoken: ") + strlen("\ntoken: "), nullptr, 10);
 }
 
 UNIT_WITH(test_offline__a_floor_by_hand_gets_a_margin, set_up, tear_down)

@@ -137,7 +137,7 @@ UNIT_WITH(test_why__an_attempt_and_the_wait_after_it_are_one_waiter, set_up, tea
     describe(bed, 1);
     pass(bed, 30);
     assert_int_equal(describe(bed, 1)->for_ms, 30000);
-    callers_end(bed->callers, &seen, NULL);
+    callers_end(bed->callers, &seen, nullptr);
     describe(bed, 0);
 }
 
@@ -322,7 +322,7 @@ UNIT_WITH(test_why__brief_locks_displace_no_loss_and_no_waiter, set_up, tear_dow
     assert_int_equal(rows[1].process.pid, 1);
     assert_int_equal(rows[2].ago_ms, 2000); /* losses_known */
     assert_int_equal(rows[3].ago_ms, 1000); /* releases_known */
-    ends_add(bed->ends, NULL, NULL, bed->now_ns);
+    ends_add(bed->ends, nullptr, nullptr, bed->now_ns);
     assert_int_equal(describe(bed, 2)[2].ago_ms, 0);
 }
 

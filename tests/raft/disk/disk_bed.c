@@ -13,7 +13,7 @@
 int bed_make_dir(void **state)
 {
     *state = strdup("./test-disk-XXXXXX");
-    CHECK(*state != NULL && mkdtemp(*state) != NULL);
+    CHECK(*state != nullptr && mkdtemp(*state) != nullptr);
     return 0;
 }
 
@@ -61,7 +61,7 @@ bool bed_file_exists(const char *dir, const char *name)
 
 struct disk *bed_open_disk(const char *dir)
 {
-    struct disk *disk = NULL;
+    struct disk *disk = nullptr;
     struct disk_detail detail = {{0}};
     enum status status = disk_open(dir, &disk, &detail);
     if (status != STATUS_OK) {
@@ -74,7 +74,7 @@ struct disk *bed_open_disk(const char *dir)
 struct disk_bed *bed_create(const char *dir)
 {
     struct disk_bed *node = calloc(1, sizeof(*node));
-    CHECK(node != NULL);
+    CHECK(node != nullptr);
     (void)snprintf(node->dir, sizeof(node->dir), "%s", dir);
     node->snapshot_threshold = 1u << 30;
     disk_options_init(&node->options);
@@ -119,7 +119,7 @@ static int on_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **
     struct disk_bed *node = fsm->data;
     (void)buf;
     node->applied++;
-    *result = NULL;
+    *result = nullptr;
     return 0;
 }
 
@@ -128,10 +128,10 @@ static int on_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsigne
     struct disk_bed *node = fsm->data;
     *n_bufs = 1;
     *bufs = raft_malloc(sizeof(**bufs));
-    CHECK(*bufs != NULL);
+    CHECK(*bufs != nullptr);
     (*bufs)[0].len = sizeof(node->applied);
     (*bufs)[0].base = raft_malloc(sizeof(node->applied));
-    CHECK((*bufs)[0].base != NULL);
+    CHECK((*bufs)[0].base != nullptr);
     memcpy((*bufs)[0].base, &node->applied, sizeof(node->applied));
     return 0;
 }
@@ -188,7 +188,7 @@ void bed_start(struct disk_bed *node)
     node->options.on_failure = on_disk_failure;
     node->options.on_report = on_report;
     node->options.ctx = node;
-    struct raft_io *io = NULL;
+    struct raft_io *io = nullptr;
     CHECK(disk_start(node->disk, &node->loop, &node->options, &io, &detail) == STATUS_OK);
     struct guard_options options;
     guard_options_init(&options);
@@ -203,7 +203,7 @@ void bed_start(struct disk_bed *node)
                                   .restore = on_restore};
     memset(&node->raft, 0, sizeof(node->raft));
     CHECK(raft_init(&node->raft, guard_io(node->guard), &node->fsm, 1, "1") == 0);
-    node->raft.tracer = NULL;
+    node->raft.tracer = nullptr;
     raft_set_snapshot_threshold(&node->raft, node->snapshot_threshold);
     raft_set_snapshot_trailing(&node->raft, 4);
     if (node->found.last_index == 0) {
@@ -241,9 +241,9 @@ static void on_raft_closed(struct raft *raft)
 
 void bed_stop(struct disk_bed *node)
 {
-    uv_close((uv_handle_t *)&node->tick, NULL);
-    uv_close((uv_handle_t *)&node->turn, NULL);
-    uv_close((uv_handle_t *)&node->before, NULL);
+    uv_close((uv_handle_t *)&node->tick, nullptr);
+    uv_close((uv_handle_t *)&node->turn, nullptr);
+    uv_close((uv_handle_t *)&node->before, nullptr);
     node->raft.data = node;
     raft_close(&node->raft, on_raft_closed);
     CHECK(uv_run(&node->loop, UV_RUN_DEFAULT) == 0);
@@ -263,7 +263,7 @@ int bed_propose(struct disk_bed *node, size_t len)
 {
     struct raft_apply *request = calloc(1, sizeof(*request));
     struct raft_buffer buf = {.len = len, .base = raft_calloc(1, len)};
-    CHECK(request != NULL && buf.base != NULL);
+    CHECK(request != nullptr && buf.base != nullptr);
     int code = raft_apply(&node->raft, request, &buf, 1, on_applied);
     if (code != 0) {
         free(request);
@@ -320,7 +320,7 @@ void bed_receive_snapshot(struct disk_bed *node)
     CHECK(raft_configuration_add(&install->conf, 1, "1", RAFT_VOTER) == 0);
     install->data.len = sizeof node->applied;
     install->data.base = raft_calloc(1, install->data.len);
-    CHECK(install->data.base != NULL);
+    CHECK(install->data.base != nullptr);
     CHECK(guard_receive(node->guard, &message));
     CHECK(node->raft.snapshot.installing);
 }

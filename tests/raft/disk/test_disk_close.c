@@ -28,8 +28,8 @@ static void on_trace(struct raft_tracer *tracer, int type, const void *info)
 {
     struct slow_cut *cut = tracer->impl;
     const struct trace_place *place =
-        type == RAFT_TRACER_DIAGNOSTIC ? trace_place_find(info) : NULL;
-    if (place != NULL && place->kind == TRACE_KIND_SEGMENT_CUT &&
+        type == RAFT_TRACER_DIAGNOSTIC ? trace_place_find(info) : nullptr;
+    if (place != nullptr && place->kind == TRACE_KIND_SEGMENT_CUT &&
         !atomic_exchange(&cut->under_way, true)) {
         uv_sem_wait(&cut->goes_on);
     }
@@ -42,7 +42,7 @@ static void on_cut_timer(uv_timer_t *timer)
     struct slow_cut *cut = timer->data;
     cut->closed_before = cut->node->raft_closed;
     uv_sem_post(&cut->goes_on);
-    uv_close((uv_handle_t *)timer, NULL);
+    uv_close((uv_handle_t *)timer, nullptr);
 }
 
 static void slow_cut_begin(struct slow_cut *cut, struct disk_bed *node)
@@ -85,7 +85,7 @@ static unsigned count_descriptors(void)
     DIR *descriptors = opendir("/proc/self/fd");
     assert_non_null(descriptors);
     unsigned count = 0;
-    while (readdir(descriptors) != NULL) {
+    while (readdir(descriptors) != nullptr) {
         count++;
     }
     (void)closedir(descriptors);

@@ -31,7 +31,7 @@ static void write_beyond_a_limit(void *arg)
     while (node->failures == 0 && uv_hrtime() - begin_ns < ms_to_ns(10000)) {
         (void)uv_run(&node->loop, UV_RUN_ONCE);
     }
-    CHECK(node->failures == 1 && strstr(node->failure, "short write (raft/open-1)") != NULL);
+    CHECK(node->failures == 1 && strstr(node->failure, "short write (raft/open-1)") != nullptr);
     CHECK(uv_hrtime() - begin_ns < ms_to_ns(1000));
     bed_run_ms(node, 300); /* L6: libraft's own retry never comes */
     CHECK(node->failures == 1);
@@ -169,7 +169,8 @@ static void fill_the_disk(void *arg)
 /* A file system of 240 MB that nobody else sees; false where that is not allowed. */
 static bool mount_private(const char *dir)
 {
-    if (unshare(CLONE_NEWNS) != 0 || mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) != 0) {
+    if (unshare(CLONE_NEWNS) != 0 ||
+        mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) {
         return false;
     }
     return mount("tmpfs", dir, "tmpfs", 0, "size=240m") == 0;

@@ -22,7 +22,7 @@ UNIT_WITH(test_disk__identity_survives, bed_make_dir, bed_remove_dir)
     struct disk_detail detail;
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_UNINITIALISED);
     assert_int_equal(disk_identity_store(disk, &some_identity, &detail), STATUS_OK);
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
     disk = bed_open_disk(dir);
     memset(&identity, 0, sizeof(identity));
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_OK);
@@ -33,7 +33,7 @@ UNIT_WITH(test_disk__identity_survives, bed_make_dir, bed_remove_dir)
     assert_int_equal(disk_identity_store(disk, &identity, &detail), STATUS_OK);
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_OK);
     assert_int_equal(identity.cluster.generation, 4);
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }
 
 UNIT_WITH(test_disk__identity_can_be_read_by_a_person, bed_make_dir, bed_remove_dir)
@@ -52,7 +52,7 @@ UNIT_WITH(test_disk__identity_can_be_read_by_a_person, bed_make_dir, bed_remove_
                         "node_id=18446744073709551615\n"
                         "crc32c=",
                         137);
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }
 
 UNIT_WITH(test_disk__what_a_founder_was_asked_for_survives, bed_make_dir, bed_remove_dir)
@@ -83,7 +83,7 @@ UNIT_WITH(test_disk__what_a_founder_was_asked_for_survives, bed_make_dir, bed_re
     assert_memory_equal(text, "tenure_identity=3\n", 18);
     assert_int_equal(disk_identity_load(disk, &again, &detail), STATUS_OK);
     assert_memory_equal(&again, &identity, sizeof(again));
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }
 
 UNIT_WITH(test_disk__damaged_identity_is_refused, bed_make_dir, bed_remove_dir)
@@ -113,7 +113,7 @@ UNIT_WITH(test_disk__damaged_identity_is_refused, bed_make_dir, bed_remove_dir)
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_INCOMPATIBLE);
     assert_non_null(strstr(detail.text, "version 4"));
     assert_non_null(strstr(detail.text, "versions 1 to 3"));
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }
 
 UNIT_WITH(test_disk__identity_that_is_missing_beside_a_log_is_refused, bed_make_dir, bed_remove_dir)
@@ -126,5 +126,5 @@ UNIT_WITH(test_disk__identity_that_is_missing_beside_a_log_is_refused, bed_make_
     bed_file_write(dir, "raft/metadata1", "", 0);
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_CORRUPT);
     assert_non_null(strstr(detail.text, "identity: missing, but there is a log: raft/metadata1"));
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }

@@ -21,7 +21,7 @@ int unlinkat(int fd, const char *name, int flag)
     const char *slash = strrchr(name, '/');
     unsigned long long first;
     unsigned long long last;
-    if (sscanf(slash != NULL ? slash + 1 : name, "%16llu-%16llu", &first, &last) == 2 &&
+    if (sscanf(slash != nullptr ? slash + 1 : name, "%16llu-%16llu", &first, &last) == 2 &&
         removed_count < 2 * SEGMENTS) {
         removed[removed_count++] = first;
     }
@@ -118,7 +118,7 @@ UNIT_WITH(test_disk__a_late_pruning_keeps_a_newer_rewrite, bed_make_dir, bed_rem
     prune_for(disk, second_ms);
     assert_false(has_snapshot(dir, first_ms));
     assert_true(has_snapshot(dir, second_ms));
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }
 
 /* Libraft removes the .meta file first, and then no longer sees a snapshot that it couldn't remove.
@@ -135,5 +135,5 @@ UNIT_WITH(test_disk__half_of_an_old_snapshot_is_pruned, bed_make_dir, bed_remove
     assert_false(bed_file_exists(dir, "raft/snapshot-1-8-4"));
     assert_true(bed_file_exists(dir, "raft/snapshot-1-9-3.meta"));
     assert_true(bed_file_exists(dir, "raft/snapshot-1-10-6.meta") && has_snapshot(dir, 5));
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }

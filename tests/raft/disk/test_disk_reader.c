@@ -38,7 +38,7 @@ UNIT_WITH(test_disk_reader__reads_a_removed_file_and_reports_a_short_one, bed_ma
     assert_int_equal(unlink(path), 0);
     struct disk_reader *reader = disk_reader_create(node->disk, fd, FILE_LEN);
 
-    const uint8_t *bytes = NULL;
+    const uint8_t *bytes = nullptr;
     const size_t offsets[] = {0, 777, DISK_READER_PIECE_LEN - 1, FILE_LEN - CHUNK_LEN, 5};
     for (size_t i = 0; i < sizeof offsets / sizeof offsets[0]; i++) {
         assert_int_equal(await_chunk(node, reader, offsets[i], &bytes), STATUS_OK);

@@ -84,7 +84,7 @@ UNIT_WITH(test_disk__killed_node_has_all_that_it_acknowledged, bed_make_dir, bed
             acknowledged = index;
         }
         assert_int_equal(kill(pid, SIGKILL), 0);
-        assert_int_equal(waitpid(pid, NULL, 0), pid);
+        assert_int_equal(waitpid(pid, nullptr, 0), pid);
         while (read(tell[0], &index, sizeof(index)) == (ssize_t)sizeof(index)) {
             acknowledged = index;
         }
@@ -99,6 +99,6 @@ UNIT_WITH(test_disk__killed_node_has_all_that_it_acknowledged, bed_make_dir, bed
         }
         assert_int_equal(status, STATUS_OK);
         assert_true(found.last_index >= acknowledged);
-        disk_close(disk, NULL, NULL);
+        disk_close(disk, nullptr, nullptr);
     }
 }

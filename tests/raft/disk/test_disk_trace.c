@@ -39,7 +39,7 @@ static void fail_while_another_writes(void *arg)
     say(node, "src/uv_finalize.c", 68, "");
     run_until_failed(node);
     CHECK(node->failures == 1);
-    CHECK(strstr(node->failure, "closing a segment failed") != NULL);
+    CHECK(strstr(node->failure, "closing a segment failed") != nullptr);
 }
 
 UNIT_WITH(test_disk__a_failure_is_known_whatever_its_text, bed_make_dir, bed_remove_dir)
@@ -87,7 +87,7 @@ static void cut_what_can_not_be_read(void *arg)
     bed_file_write(node->dir, rest, "log", 3);
     CHECK(io->truncate(io, last - 1) == 0);
     run_until_failed(node);
-    CHECK(node->failures == 1 && strstr(node->failure, "truncating the log failed") != NULL);
+    CHECK(node->failures == 1 && strstr(node->failure, "truncating the log failed") != nullptr);
 }
 
 /* The same where its directory can't be read. */
@@ -106,7 +106,7 @@ static void cut_without_descriptors(void *arg)
     CHECK(setrlimit(RLIMIT_NOFILE, &none) == 0);
     CHECK(io->truncate(io, last - 1) == 0);
     run_until_failed(node);
-    CHECK(node->failures == 1 && strstr(node->failure, "truncating the log failed") != NULL);
+    CHECK(node->failures == 1 && strstr(node->failure, "truncating the log failed") != nullptr);
 }
 
 UNIT_WITH(test_disk__a_log_that_is_not_cut_ends_the_node, bed_make_dir, bed_remove_dir)
@@ -154,7 +154,7 @@ static void on_trace(struct raft_tracer *tracer, int type, const void *info)
     const struct raft_tracer_info *said = info;
     for (unsigned i = 0; type == RAFT_TRACER_DIAGNOSTIC && i < LANDMARKS; i++) {
         int behind = said->diagnostic.line - landmarks[i].line; /* 1 where clang has built it */
-        if (strstr(said->diagnostic.file, landmarks[i].file) != NULL &&
+        if (strstr(said->diagnostic.file, landmarks[i].file) != nullptr &&
             strncmp(said->diagnostic.message, landmarks[i].text, strlen(landmarks[i].text)) == 0 &&
             (behind == 0 || behind == 1)) {
             atomic_fetch_or(&listener->seen, 1u << i);

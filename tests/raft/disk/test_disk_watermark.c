@@ -33,7 +33,7 @@ UNIT_WITH(test_disk__watermark_follows_the_log, bed_make_dir, bed_remove_dir)
     struct disk_detail detail;
     assert_int_equal(disk_verify(disk, &options, &found, &detail), STATUS_CORRUPT);
     assert_non_null(strstr(detail.text, "were safe on this disk"));
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
     /* Without the watermark the same is a tail, and libraft starts on what is left. */
     bed_path(node->dir, "watermark", path);
     assert_int_equal(truncate(path, 0), 0);
@@ -74,7 +74,7 @@ UNIT_WITH(test_disk__watermark_knows_how_much_is_in_closed_segments, bed_make_di
     struct disk_detail detail;
     assert_int_equal(disk_verify(disk, &options, &found, &detail), STATUS_CORRUPT);
     assert_non_null(strstr(detail.text, "open-1: offset 0: the entries from 2 to "));
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
     bed_destroy(node);
 }
 
@@ -179,7 +179,7 @@ UNIT_WITH(test_disk__one_slot_of_the_watermark_may_be_damaged_but_not_both,
         bed_write(node, 3, 104);
         bed_stop(node);
     }
-    struct disk *disk = NULL;
+    struct disk *disk = nullptr;
     struct disk_detail detail;
     uint8_t good[8192];
     size_t len = bed_file_read(node->dir, "watermark", good, sizeof(good));
@@ -190,7 +190,7 @@ UNIT_WITH(test_disk__one_slot_of_the_watermark_may_be_damaged_but_not_both,
         bad[slot * 4096 + 17] ^= 1;
         bed_file_write(node->dir, "watermark", bad, len);
         disk = bed_open_disk(node->dir);
-        disk_close(disk, NULL, NULL);
+        disk_close(disk, nullptr, nullptr);
     }
     bad[17] ^= 1;
     bed_file_write(node->dir, "watermark", bad, len);

@@ -108,7 +108,7 @@ void bed_expect_refused(struct check_bed *bed, enum status status, const char *w
 {
     uint64_t before = raft_files_fingerprint(&bed->files);
     assert_int_equal(bed_check(bed), status);
-    if (strstr(bed->detail.text, words) == NULL) {
+    if (strstr(bed->detail.text, words) == nullptr) {
         print_error("\"%s\" does not say \"%s\"\n", bed->detail.text, words);
         fail();
     }
@@ -149,6 +149,6 @@ size_t bed_put_running(struct check_bed *bed)
     bed_put_closed(bed, 1, 10, 1);
     bed_put_closed(bed, 11, 30, 2);
     size_t len = bed_put_open(bed, 4, 31, 60, 3);
-    raft_files_open(&bed->files, NULL, 5);
+    raft_files_open(&bed->files, nullptr, 5);
     return len;
 }

@@ -94,7 +94,7 @@ UNIT_WITH(test_fsck__damaged_older_snapshot_is_removed, bed_set_up, bed_tear_dow
     raft_files_snapshot(&bed->files, 2, 25, true, true);
     bed->options.verify_old_snapshot = verify_as_foreign;
     bed_expect_refused(bed, STATUS_CORRUPT, "snapshot-2-20-1234: offset 0: of another cluster");
-    bed->options.verify_old_snapshot = NULL;
+    bed->options.verify_old_snapshot = nullptr;
 
     raft_files_flip(&bed->files, "snapshot-2-20-1234", 3);
     raft_files_flip(&bed->files, "snapshot-2-25-1234", 3);

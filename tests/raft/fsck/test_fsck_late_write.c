@@ -22,10 +22,10 @@ __attribute__((used)) int on_fallocate(int fd, int mode, off_t offset, off_t len
     assert_true(readlink(link, path, sizeof path - 1) > 0);
     /* The kernel refuses these at once, without a wait. */
     bool is_refused = offset < 0 || len <= 0 || (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY;
-    if (writing != NULL && !is_refused && strstr(path, "/open-4") != NULL) {
+    if (writing != nullptr && !is_refused && strstr(path, "/open-4") != nullptr) {
         assert_int_equal(mode, FALLOC_FL_KEEP_SIZE);
         (void)bed_put_open(writing, 4, 31, 61, 3);
-        writing = NULL;
+        writing = nullptr;
     }
     return 0;
 }

@@ -58,7 +58,7 @@ UNIT_WITH(test_fsck__killed_installation_is_finished, bed_set_up, bed_tear_down)
     raft_files_snapshot(&bed->files, 4, 100, true, true);
     bed_put_closed(bed, 1, 10, 1);
     bed_put_closed(bed, 11, 30, 2);
-    raft_files_open(&bed->files, NULL, 3);
+    raft_files_open(&bed->files, nullptr, 3);
     bed->options.watermark = 30;
     bed_expect_sound(bed, 0, 100);
     assert_int_equal(bed->reports, 2);
@@ -81,7 +81,7 @@ UNIT_WITH(test_fsck__replaced_segment_that_stays_stops_the_node, bed_set_up, bed
     (void)snprintf(path, sizeof(path), "%s/0000000000000001-0000000000000010", bed->files.dir);
     assert_int_equal(mkdir(path, 0700), 0);
     bed_put_closed(bed, 11, 30, 2);
-    raft_files_open(&bed->files, NULL, 3);
+    raft_files_open(&bed->files, nullptr, 3);
     for (unsigned start = 0; start < 2; start++) {
         assert_int_equal(bed_check(bed), STATUS_IO);
         assert_non_null(strstr(bed->detail.text, "0000000000000001-0000000000000010 must be "

@@ -48,7 +48,7 @@ UNIT_WITH(test_fsck__second_metadata_file_that_was_never_finished_is_removed,
           bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
-    raft_files_open(&bed->files, NULL, 1); /* of a node that has joined and heard of no term */
+    raft_files_open(&bed->files, nullptr, 1); /* of a node that has joined and heard of no term */
     bed_expect_sound(bed, 0, 0);
     raft_files_metadata(&bed->files, 1, 1);
     bed_put_closed(bed, 1, 3, 1);
@@ -57,12 +57,12 @@ UNIT_WITH(test_fsck__second_metadata_file_that_was_never_finished_is_removed,
     assert_int_equal(bed->reports, 1);
     assert_false(raft_files_exist(&bed->files, "metadata2"));
     bed_expect_still_sound(bed, 1, 3);
-    raft_files_write(&bed->files, "metadata2", NULL, 0);
+    raft_files_write(&bed->files, "metadata2", nullptr, 0);
     raft_files_cut(&bed->files, "metadata2", 32); /* its length arrived, its bytes did not */
     bed_expect_sound(bed, 1, 3);
     assert_false(raft_files_exist(&bed->files, "metadata2"));
     raft_files_remove(&bed->files, "metadata1");
-    raft_files_write(&bed->files, "metadata1", NULL, 0);
+    raft_files_write(&bed->files, "metadata1", nullptr, 0);
     raft_files_cut(&bed->files, "metadata1", 32); /* but that one did arrive: there is a log */
     bed_expect_refused(bed, STATUS_CORRUPT, "there is a log");
 }

@@ -137,7 +137,7 @@ UNIT_WITH(test_fsck__short_open_segments_are_removed, bed_set_up, bed_tear_down)
         raft_files_cut(&bed->files, "open-5", len);
         bed_expect_sound(bed, 1, 60);
         assert_false(raft_files_exist(&bed->files, "open-5"));
-        raft_files_open(&bed->files, NULL, 5);
+        raft_files_open(&bed->files, nullptr, 5);
     }
     raft_files_cut(&bed->files, "open-5", 0); /* libraft removes that by itself */
     bed_expect_sound(bed, 1, 60);

@@ -105,7 +105,7 @@ static void end_turn(struct cluster_node *node)
 static void copy_entries(struct raft_append_entries *append)
 {
     if (append->n_entries == 0) {
-        append->entries = NULL;
+        append->entries = nullptr;
         return;
     }
     size_t len = 0;
@@ -114,7 +114,7 @@ static void copy_entries(struct raft_append_entries *append)
     }
     struct raft_entry *entries = raft_malloc(append->n_entries * sizeof(*entries));
     uint8_t *batch = raft_malloc(len);
-    CHECK(entries != NULL && batch != NULL);
+    CHECK(entries != nullptr && batch != nullptr);
     uint8_t *at = batch;
     for (unsigned idx = 0; idx < append->n_entries; idx++) {
         entries[idx] = append->entries[idx];
@@ -137,7 +137,7 @@ static void copy_install(struct raft_install_snapshot *install)
     }
     install->conf = configuration;
     void *base = raft_malloc(install->data.len);
-    CHECK(base != NULL);
+    CHECK(base != nullptr);
     memcpy(base, install->data.base, install->data.len);
     install->data.base = base;
 }
@@ -168,7 +168,7 @@ static void dispatch(struct cluster_node *node, const struct raft_message *messa
 {
     struct cluster *cluster = node->cluster;
     struct parcel *parcel = calloc(1, sizeof(*parcel));
-    CHECK(parcel != NULL);
+    CHECK(parcel != nullptr);
     parcel->cluster = cluster;
     parcel->from = node->id;
     parcel->to = message->server_id;
@@ -227,7 +227,7 @@ static int on_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **
     judge(cluster, cluster->commands[index] == command, "another command at an index", node->id);
     judge(cluster, cluster->sums[index] == node->state.sum, "the states diverged", node->id);
     cluster->highest = max_u64(cluster->highest, index);
-    *result = NULL;
+    *result = nullptr;
     return 0;
 }
 
@@ -270,7 +270,7 @@ static void node_boot(struct cluster_node *node, bool birth)
     char address[8];
     (void)snprintf(address, sizeof(address), "%llu", node->id);
     CHECK(raft_init(&node->raft, guard_io(node->guard), &node->fsm, node->id, address) == 0);
-    node->raft.tracer = NULL;
+    node->raft.tracer = nullptr;
     raft_seed(&node->raft, (unsigned)rng_next(&cluster->rng));
     raft_set_pre_vote(&node->raft, true);
     raft_set_heartbeat_timeout(&node->raft, TICK_MS);
@@ -313,11 +313,12 @@ static void node_down(struct cluster_node *node)
 
 static struct cluster_node *leader_of(struct cluster *cluster)
 {
-    struct cluster_node *leader = NULL;
+    struct cluster_node *leader = nullptr;
     for (unsigned id = 1; id <= NODES; id++) {
         struct cluster_node *node = &cluster->nodes[id];
         if (node->up && raft_state(&node->raft) == RAFT_LEADER &&
-            (leader == NULL || raft_current_term(&node->raft) > raft_current_term(&leader->raft))) {
+            (leader == nullptr ||
+             raft_current_term(&node->raft) > raft_current_term(&leader->raft))) {
             leader = node;
         }
     }
@@ -341,7 +342,7 @@ static void propose(struct cluster *cluster)
         for (uint64_t count = 1 + rng_below(&cluster->rng, 3); count > 0; count--) {
             struct raft_apply *request = calloc(1, sizeof(*request));
             struct raft_buffer buf = {.len = 8, .base = raft_malloc(8)};
-            CHECK(request != NULL && buf.base != NULL);
+            CHECK(request != nullptr && buf.base != nullptr);
             cluster->proposed++;
             memcpy(buf.base, &cluster->proposed, 8);
             if (raft_apply(&node->raft, request, &buf, 1, on_applied) != 0) {
@@ -363,11 +364,11 @@ static void on_changed(struct raft_change *request, int status)
 static void change_role(struct cluster *cluster)
 {
     struct cluster_node *leader = leader_of(cluster);
-    if (leader == NULL) {
+    if (leader == nullptr) {
         return;
     }
     struct raft_change *request = calloc(1, sizeof(*request));
-    CHECK(request != NULL);
+    CHECK(request != nullptr);
     int role = rng_chance(&cluster->rng, 500) ? RAFT_STANDBY : RAFT_SPARE;
     if (guard_assign(leader->guard, request, 4, role, on_changed) != 0) {
         free(request);
@@ -456,12 +457,12 @@ static void heal(struct cluster *cluster)
     }
     run_until(cluster, cluster->clock.now_ns + HEALING_NS);
     struct cluster_node *leader = leader_of(cluster);
-    judge(cluster, leader != NULL, "no leader after healing", 0);
+    judge(cluster, leader != nullptr, "no leader after healing", 0);
     raft_index before = raft_commit_index(&leader->raft);
     propose(cluster);
     run_until(cluster, cluster->clock.now_ns + 500 * NS_PER_MS);
     leader = leader_of(cluster);
-    judge(cluster, leader != NULL, "no leader after healing", 0);
+    judge(cluster, leader != nullptr, "no leader after healing", 0);
     judge(cluster, raft_commit_index(&leader->raft) > before, "nothing commits", leader->id);
     for (unsigned idx = 0; idx < leader->raft.configuration.n; idx++) {
         const struct raft_server *server = &leader->raft.configuration.servers[idx];
@@ -502,7 +503,7 @@ static void drop_parcels(struct cluster *cluster)
 static void run_seed(uint64_t seed, struct tally *tally)
 {
     struct cluster *cluster = calloc(1, sizeof(*cluster));
-    CHECK(cluster != NULL);
+    CHECK(cluster != nullptr);
     cluster->seed = seed;
     rng_init(&cluster->rng, seed);
     fake_clock_init(&cluster->clock, START_NS);
@@ -556,6 +557,6 @@ UNIT(test_guard__replicas_agree_whatever_happens)
 
 int main(int argc, char **argv)
 {
-    only_seed = argc > 1 ? strtoull(argv[1], NULL, 10) : 0;
+    only_seed = argc > 1 ? strtoull(argv[1], nullptr, 10) : 0;
     return unit_main(only_seed != 0 ? 1 : argc, argv);
 }

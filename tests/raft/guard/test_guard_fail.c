@@ -110,14 +110,14 @@ static void fail_an_append_call(void *arg)
 
 UNIT(test_guard__failed_append_call_leaves_memory_sound_L9)
 {
-    assert_true(one_node_survives(fail_an_append_call, NULL));
+    assert_true(one_node_survives(fail_an_append_call, nullptr));
 }
 
 UNIT(test_guard__owner_may_fail_it_once)
 {
     struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
-    guard_fail(node->guard, STATUS_CORRUPT, NULL);
+    guard_fail(node->guard, STATUS_CORRUPT, nullptr);
     guard_fail(node->guard, STATUS_IO, "again");
     assert_int_equal(node->fatal_count, 1);
     assert_int_equal(node->fatal_status, STATUS_CORRUPT);
@@ -186,7 +186,7 @@ static void misnumber(void *arg)
 
 UNIT(test_guard__failed_write_misnumbers_the_log_without_L7)
 {
-    assert_true(one_node_shows(misnumber, NULL));
+    assert_true(one_node_shows(misnumber, nullptr));
 }
 
 UNIT(test_guard__failed_snapshot_ends_the_node_L7)
@@ -216,7 +216,7 @@ static void get_stuck(void *arg)
 
 UNIT(test_guard__failed_snapshot_leaves_the_node_stuck_without_L7)
 {
-    assert_true(one_node_shows(get_stuck, NULL));
+    assert_true(one_node_shows(get_stuck, nullptr));
 }
 
 /* --- watchdog ------------------------------------------------------------------------------ */

@@ -60,7 +60,7 @@ static void commit_index_goes_back(void *arg)
 UNIT(test_guard__commit_index_never_goes_back_L1)
 {
     assert_int_equal(commit_after_low_heartbeat(GUARD_WORKAROUNDS_ALL), 5);
-    assert_true(one_node_shows(commit_index_goes_back, NULL));
+    assert_true(one_node_shows(commit_index_goes_back, nullptr));
 }
 
 UNIT(test_guard__commit_index_still_advances_L1)
@@ -115,7 +115,7 @@ UNIT(test_guard__snapshot_is_labelled_with_what_it_holds_L1)
     uint64_t applied;
     assert_int_equal(snapshot_label(GUARD_WORKAROUNDS_ALL, &applied), 5);
     assert_int_equal(applied, 4); /* entries 2..5 */
-    assert_true(one_node_shows(snapshot_is_labelled_lower, NULL));
+    assert_true(one_node_shows(snapshot_is_labelled_lower, nullptr));
 }
 
 /* --- L2 ------------------------------------------------------------------------------------ */
@@ -159,7 +159,7 @@ UNIT(test_guard__configuration_is_filed_at_its_own_index_L2)
     uint64_t split;
     assert_int_equal(filed_index(GUARD_WORKAROUNDS_ALL, &split), 4);
     assert_int_equal(split, 1);
-    assert_true(one_node_shows(configuration_is_filed_elsewhere, NULL));
+    assert_true(one_node_shows(configuration_is_filed_elsewhere, nullptr));
 }
 
 /* The harm of L2: once all is committed the follower still believes in the old configuration. */
@@ -194,7 +194,7 @@ static void old_configuration_is_kept(void *arg)
 UNIT(test_guard__committed_configuration_is_taken_over_L2)
 {
     assert_int_equal(believed_voters(GUARD_WORKAROUNDS_ALL), 2);
-    assert_true(one_node_shows(old_configuration_is_kept, NULL));
+    assert_true(one_node_shows(old_configuration_is_kept, nullptr));
 }
 
 UNIT(test_guard__message_is_cut_before_every_configuration_L2)
@@ -256,7 +256,7 @@ static void contradict(void *arg)
 
 UNIT(test_guard__contradicted_committed_entry_ends_the_node_L9)
 {
-    assert_true(one_node_survives(contradict, NULL));
+    assert_true(one_node_survives(contradict, nullptr));
 }
 
 UNIT(test_guard__contradicted_uncommitted_entry_is_replaced)
@@ -275,7 +275,7 @@ UNIT(test_guard__contradicted_uncommitted_entry_is_replaced)
     one_node_run_ms(node, 20);
     assert_int_equal(node->fatal_count, 0);
     assert_int_equal(fake_disk_last_index(node->disk), 5);
-    assert_int_equal(fake_disk_entry(node->disk, 5, NULL), 2);
+    assert_int_equal(fake_disk_entry(node->disk, 5, nullptr), 2);
     one_node_destroy(node);
 }
 
@@ -344,7 +344,7 @@ static bool send_entry(struct one_node *node, raft_term term, raft_term entry_te
                        raft_index prev_index, raft_term prev_term)
 {
     struct raft_entry *entry = raft_calloc(1, sizeof *entry);
-    CHECK(entry != NULL);
+    CHECK(entry != nullptr);
     entry->term = entry_term;
     entry->type = RAFT_COMMAND;
     entry->buf = (struct raft_buffer){.base = raft_calloc(1, 8), .len = 8};
@@ -368,7 +368,8 @@ static void expect_entry_returned(struct one_node *node)
     CHECK(send_entry(node, 4, 2, 1, 1));
     CHECK(send_entry(node, 4, 4, 2, 2));
     one_node_run_ms(node, 50);
-    CHECK(fake_disk_entry(node->disk, 2, NULL) == 2 && fake_disk_entry(node->disk, 3, NULL) == 4);
+    CHECK(fake_disk_entry(node->disk, 2, nullptr) == 2 &&
+          fake_disk_entry(node->disk, 3, nullptr) == 4);
     one_node_destroy(node);
 }
 

@@ -144,7 +144,7 @@ static unsigned snapshots_in_a_storm(unsigned cures, bool done_at_once, unsigned
             guard_snapshot_done(node->guard, 3);
         }
     }
-    unsigned count = one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, NULL);
+    unsigned count = one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, nullptr);
     *out_reads = fake_disk_snapshot_reads(node->disk) - reads;
     one_node_destroy(node);
     return count;
@@ -179,14 +179,14 @@ UNIT(test_guard__snapshot_is_sent_again_after_the_pause_L4)
         lag(node);
         one_node_run_ms(node, 10);
     }
-    assert_int_equal(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, NULL), 1);
+    assert_int_equal(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, nullptr), 1);
     /* Its sending is not over, however long that takes. */
     since = node->sent_count;
     for (unsigned step = 0; step < 500; step++) {
         lag(node);
         one_node_run_ms(node, 10);
     }
-    assert_int_equal(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, NULL), 0);
+    assert_int_equal(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, nullptr), 0);
     one_node_destroy(node);
 }
 
@@ -240,7 +240,7 @@ static void give_up_snapshot(bool with_link)
     if (with_link) { /* and so are its answers to what was sent before */
         guard_link_lost(node->guard, 3);
         since = node->sent_count;
-        while (one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, NULL) == 0) {
+        while (one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, nullptr) == 0) {
             one_node_run_ms(node, 1);
         }
     }
@@ -311,7 +311,7 @@ UNIT(test_guard__newer_snapshot_is_sent_with_its_own_term_L5)
     uint64_t corrected;
     assert_int_equal(term_of_newer_snapshot(GUARD_WORKAROUNDS_ALL, &corrected), 9);
     assert_true(corrected > 0);
-    assert_true(one_node_shows(newer_snapshot_has_the_old_term, NULL));
+    assert_true(one_node_shows(newer_snapshot_has_the_old_term, nullptr));
 }
 
 /* The leader loses its office while the snapshot is read for node 3, and is elected again. Returns
@@ -392,7 +392,7 @@ static void snapshot_has_an_older_configuration(void *arg)
 UNIT(test_guard__snapshot_has_the_configuration_of_its_index)
 {
     assert_int_equal(configuration_of_snapshot(GUARD_WORKAROUNDS_ALL), 3);
-    assert_true(one_node_shows(snapshot_has_an_older_configuration, NULL));
+    assert_true(one_node_shows(snapshot_has_an_older_configuration, nullptr));
 }
 
 /* A read that fails: libraft would free memory that it never set. */
@@ -407,19 +407,19 @@ static void fail_to_read(void *arg)
         one_node_run_ms(node, 10);
     }
     CHECK(guard_stats(node->guard)->snapshots_unread >= 1);
-    CHECK(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, NULL) == 0);
+    CHECK(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, nullptr) == 0);
     CHECK(node->fatal_count == 0);
     for (unsigned step = 0; step < 200; step++) {
         lag(node);
         one_node_run_ms(node, 10);
     }
-    CHECK(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, NULL) == 1);
+    CHECK(one_node_count_sent(node, since, RAFT_INSTALL_SNAPSHOT, nullptr) == 1);
     one_node_destroy(node);
 }
 
 UNIT(test_guard__unreadable_snapshot_is_tried_again_L5)
 {
-    assert_true(one_node_survives(fail_to_read, NULL));
+    assert_true(one_node_survives(fail_to_read, nullptr));
 }
 
 /* Closing while snapshots are wanted and one is being read: nothing is lost, nothing is sent. */
@@ -440,5 +440,5 @@ static void close_while_reading(void *arg)
 
 UNIT(test_guard__close_while_a_snapshot_is_read)
 {
-    assert_true(one_node_survives(close_while_reading, NULL));
+    assert_true(one_node_survives(close_while_reading, nullptr));
 }

@@ -84,7 +84,7 @@ UNIT(test_guard__change_of_one_who_does_not_lead_is_refused)
     struct change change = {.request = {.data = &change}};
     assert_int_equal(guard_assign(node->guard, &change.request, 4, RAFT_STANDBY, on_change),
                      RAFT_NOTLEADER);
-    guard_fail(node->guard, STATUS_IO, NULL);
+    guard_fail(node->guard, STATUS_IO, nullptr);
     assert_int_equal(guard_assign(node->guard, &change.request, 4, RAFT_STANDBY, on_change),
                      RAFT_NOTLEADER);
     one_node_destroy(node);
@@ -123,7 +123,8 @@ UNIT(test_guard__send_completes_once_at_the_end_of_the_turn)
     for (unsigned idx = 0; idx < COUNT_OF(sendings); idx++) {
         send_timeout_now(node, &sendings[idx]);
     }
-    assert_int_equal(one_node_count_sent(node, since, RAFT_TIMEOUT_NOW, NULL), COUNT_OF(sendings));
+    assert_int_equal(one_node_count_sent(node, since, RAFT_TIMEOUT_NOW, nullptr),
+                     COUNT_OF(sendings));
     guard_end_turn(node->guard);
     guard_end_turn(node->guard);
     for (unsigned idx = 0; idx < COUNT_OF(sendings); idx++) {
@@ -147,7 +148,7 @@ UNIT(test_guard__close_cancels_what_was_sent)
 UNIT(test_guard__message_before_start_or_after_failure_is_freed)
 {
     struct one_node *node = node_new(2, GUARD_WORKAROUNDS_ALL, 3, 0);
-    guard_fail(node->guard, STATUS_IO, NULL);
+    guard_fail(node->guard, STATUS_IO, nullptr);
     const struct one_node_entry entries[] = {{.term = 1, .value = 2}};
     const struct one_node_append append = {.from = 1,
                                            .term = 1,
@@ -186,7 +187,7 @@ UNIT(test_guard__followers_learn_of_a_commit_in_the_same_turn)
     assert_false(guard_notify_commit(node->guard)); /* not committed yet */
     (void)one_node_ack(node, 2, 0, raft_last_index(&node->raft));
     assert_int_equal(raft_commit_index(&node->raft), raft_last_index(&node->raft));
-    assert_int_equal(one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, NULL), 0);
+    assert_int_equal(one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, nullptr), 0);
     assert_true(guard_notify_commit(node->guard));
     struct raft_message last;
     assert_int_equal(one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, &last), 2);
@@ -215,7 +216,7 @@ UNIT(test_guard__commit_does_not_repeat_entries_for_who_lags)
     (void)one_node_ack(node, 2, 0, raft_last_index(&node->raft));
     unsigned since = node->sent_count;
     assert_true(guard_notify_commit(node->guard));
-    assert_int_equal(one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, NULL), 2);
+    assert_int_equal(one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, nullptr), 2);
     for (unsigned idx = since; idx < node->sent_count; idx++) {
         const struct raft_append_entries *sent = &node->sent[idx].append_entries;
         assert_int_equal(sent->n_entries, 0);
@@ -236,7 +237,7 @@ UNIT(test_guard__entry_that_follows_carries_the_commit)
     }
     unsigned since = node->sent_count;
     assert_int_equal(one_node_propose(node, 6), 0);
-    assert_int_equal(one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, NULL), 2);
+    assert_int_equal(one_node_count_sent(node, since, RAFT_APPEND_ENTRIES, nullptr), 2);
     assert_false(guard_notify_commit(node->guard));
     one_node_destroy(node);
 }
@@ -302,7 +303,7 @@ UNIT(test_guard__silent_follower_is_sent_each_entry_about_once)
 {
     /* Again when it falls silent and GUARD_SILENT_TICKS later. */
     assert_in_range(entries_to_a_silent_one(GUARD_WORKAROUNDS_ALL, 100), 100, 250);
-    assert_true(one_node_shows(all_is_repeated, NULL));
+    assert_true(one_node_shows(all_is_repeated, nullptr));
 }
 
 UNIT(test_guard__one_acknowledgement_brings_all_short_entries)
@@ -410,7 +411,7 @@ UNIT(test_guard__late_rejection_stops_no_follower_L10)
 {
     assert_true(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL, 0) >= 1);
     assert_true(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL, 2) >= 1);
-    assert_true(one_node_shows(nothing_is_sent_any_more, NULL));
+    assert_true(one_node_shows(nothing_is_sent_any_more, nullptr));
 }
 
 /* --- older terms --------------------------------------------------------------------------- */
@@ -455,7 +456,7 @@ UNIT(test_guard__answer_to_an_older_term_claims_nothing)
 {
     assert_int_equal(claimed_to_older_term(GUARD_WORKAROUNDS_ALL, true), 0);
     assert_int_equal(claimed_to_older_term(GUARD_WORKAROUNDS_ALL, false), 0);
-    assert_true(one_node_shows(stack_is_claimed_to_be_safe, NULL));
+    assert_true(one_node_shows(stack_is_claimed_to_be_safe, nullptr));
 }
 
 /* --- a lost leader ------------------------------------------------------------------------- */
@@ -477,7 +478,7 @@ static unsigned answers_to(struct one_node *node, raft_index prev_index, raft_in
     const struct one_node_append append = {
         .from = 1, .term = 1, .prev_index = prev_index, .prev_term = 1, .commit = commit};
     CHECK(one_node_append(node, &append));
-    return one_node_count_sent(node, since, RAFT_APPEND_ENTRIES_RESULT, NULL);
+    return one_node_count_sent(node, since, RAFT_APPEND_ENTRIES_RESULT, nullptr);
 }
 
 UNIT(test_guard__commit_notice_is_answered_only_after_a_silence)
@@ -551,7 +552,7 @@ UNIT(test_guard__campaign_starts_with_a_pre_vote_in_the_same_term)
     struct one_node *node = follower_new(2, 3, 0);
     unsigned since = node->sent_count;
     guard_campaign(node->guard); /* the leader is known: nothing */
-    assert_int_equal(one_node_count_sent(node, since, RAFT_REQUEST_VOTE, NULL), 0);
+    assert_int_equal(one_node_count_sent(node, since, RAFT_REQUEST_VOTE, nullptr), 0);
     uint64_t delay_ns;
     assert_true(guard_leader_link_lost(node->guard, 1, &delay_ns));
     guard_campaign(node->guard);
@@ -576,7 +577,7 @@ UNIT(test_guard__one_who_does_not_vote_never_stands)
     assert_false(guard_leader_link_lost(node->guard, 1, &delay_ns));
     unsigned since = node->sent_count;
     guard_campaign(node->guard);
-    assert_int_equal(one_node_count_sent(node, since, RAFT_REQUEST_VOTE, NULL), 0);
+    assert_int_equal(one_node_count_sent(node, since, RAFT_REQUEST_VOTE, nullptr), 0);
     one_node_destroy(node);
 }
 
@@ -610,5 +611,5 @@ static void crash_and_restart(void *arg)
 
 UNIT(test_guard__crashes_lose_nothing_committed_and_no_memory)
 {
-    assert_true(one_node_survives(crash_and_restart, NULL));
+    assert_true(one_node_survives(crash_and_restart, nullptr));
 }

@@ -271,7 +271,7 @@ static unsigned acks_before_transfer(unsigned cures)
     assert_int_equal(one_node_propose(node, 1), 0);
     assert_int_equal(one_node_propose(node, 2), 0);
     struct raft_transfer transfer = {0};
-    assert_int_equal(raft_transfer(&node->raft, &transfer, 2, NULL), 0);
+    assert_int_equal(raft_transfer(&node->raft, &transfer, 2, nullptr), 0);
     unsigned acks = 0;
     struct raft_message sent;
     while (acks < 3 && one_node_count_sent(node, 0, RAFT_TIMEOUT_NOW, &sent) == 0) {

@@ -34,7 +34,7 @@ UNIT(test_log_history__what_is_cut_or_lies_before_a_gap_is_unknown)
     for (raft_index index = 5; index <= 7; index++) {
         (void)append_one(history, index, 1, 0);
     }
-    log_history_append(history, 7, NULL, 0);
+    log_history_append(history, 7, nullptr, 0);
     assert_int_equal(log_history_fingerprint(history, 4), 0);
     assert_int_not_equal(log_history_fingerprint(history, 6), 0);
     assert_int_equal(log_history_fingerprint(history, 7), 0);
@@ -51,7 +51,7 @@ UNIT(test_log_history__an_overwritten_place_stays_unknown_after_a_cut)
     }
     assert_int_not_equal(log_history_fingerprint(history, 1), 0);
     (void)append_one(history, LOG_HISTORY_ENTRIES + 1, 1, 0);
-    log_history_append(history, LOG_HISTORY_ENTRIES, NULL, 0);
+    log_history_append(history, LOG_HISTORY_ENTRIES, nullptr, 0);
     assert_int_equal(log_history_fingerprint(history, 1), 0);
     assert_int_not_equal(log_history_fingerprint(history, 2), 0);
     log_history_destroy(history);

@@ -53,7 +53,7 @@ int rename(const char *from, const char *to)
 {
     step();
     errno = EIO;
-    return no_names && strstr(from, "tmp-snapshot") != NULL
+    return no_names && strstr(from, "tmp-snapshot") != nullptr
                ? -1
                : (int)syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, 0);
 }
@@ -111,7 +111,7 @@ static void play(const char *dir, struct buf *out_snapshot)
     disk_node_wait_serving(&node);
     grant(&node, "own", false);
     grant(&node, "del", true);
-    if (out_snapshot != NULL) {
+    if (out_snapshot != nullptr) {
         buf_init(out_snapshot, MESSAGE_SNAPSHOT_LEN_MAX);
         snapshot_encode(replica_fsm(node.replica), out_snapshot);
     }
@@ -135,10 +135,10 @@ static void no_failure(void *ctx, enum status status, const char *detail)
  * this one still does; then it tried in vain to be elected. */
 static void set_voters(const char *dir, bool itself)
 {
-    struct disk *disk = NULL;
+    struct disk *disk = nullptr;
     struct disk_detail detail;
     struct disk_identity identity;
-    struct raft_io *io = NULL;
+    struct raft_io *io = nullptr;
     struct disk_options options = {.on_failure = no_failure, .retry_ms = 1000};
     uv_loop_t loop;
     assert_int_equal(uv_loop_init(&loop), 0);
@@ -166,7 +166,7 @@ static void set_voters(const char *dir, bool itself)
     while (!closed) {
         (void)uv_run(&loop, UV_RUN_ONCE);
     }
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     assert_int_equal(uv_loop_close(&loop), 0);
 }
@@ -201,7 +201,7 @@ UNIT_WITH(test_recovery__a_survivor_goes_on_alone_with_its_leases, disk_node_mak
     const char *dir = *state;
     struct recovery_found found;
     struct disk_detail detail = {""};
-    play(dir, NULL);
+    play(dir, nullptr);
     set_voters(dir, true);
     struct disk_node node;
     assert_int_equal(disk_node_open_at(&node, dir, 0), STATUS_OK);
@@ -369,7 +369,7 @@ UNIT_WITH(test_recovery__one_that_was_interrupted_anywhere_is_repeated, disk_nod
     (void)snprintf(source, sizeof source, "%s/source", (const char *)*state);
     (void)snprintf(copy, sizeof copy, "%s/copy", (const char *)*state);
     (void)snprintf(other, sizeof other, "%s/other", (const char *)*state);
-    play(source, NULL);
+    play(source, nullptr);
     set_voters(source, true);
     unsigned at = 1;
     run("cp -a %s %s", source, copy);
@@ -399,7 +399,7 @@ UNIT_WITH(test_recovery__tables_and_names_are_not_mixed, disk_node_make_dir, dis
 {
     const char *dir = *state;
     struct disk_node node;
-    play(dir, NULL);
+    play(dir, nullptr);
     assert_int_equal(recover(dir), STATUS_OK);
     run("cp %s/identity %s/new && cp %s/before-generation-2/identity %s", dir, dir, dir, dir);
     assert_int_equal(disk_node_open_at(&node, dir, 0), STATUS_CORRUPT);
@@ -440,16 +440,16 @@ UNIT_WITH(test_recovery__refuses_a_snapshot_that_is_later_than_its_name, disk_no
     const char *dir = *state;
     struct recovery_found found;
     struct disk_detail detail = {""};
-    play(dir, NULL);
+    play(dir, nullptr);
     assert_int_equal(recovery_recover(dir, &OPTIONS, &found, &detail), STATUS_OK);
     char path[512];
     glob_t files;
     (void)snprintf(path, sizeof path, "%s/raft/snapshot-*", dir);
-    assert_int_equal(glob(path, 0, NULL, &files), 0);
+    assert_int_equal(glob(path, 0, nullptr, &files), 0);
     for (size_t i = 0; i < files.gl_pathc; i++) { /* snapshot-TERM-INDEX-TIME, and its .meta */
         const char *name = files.gl_pathv[i];
         const char *index = strchr(strchr(strrchr(name, '/'), '-') + 1, '-') + 1;
-        char *rest = NULL;
+        char *rest = nullptr;
         unsigned long long earlier = strtoull(index, &rest, 10) - 1;
         (void)snprintf(path, sizeof path, "%.*s%llu%s", (int)(index - name), name, earlier, rest);
         assert_int_equal(rename(name, path), 0);
@@ -473,7 +473,7 @@ UNIT_WITH(test_recovery__a_log_that_ends_with_changes_of_members, disk_node_make
 {
     const char *dir = *state;
     struct disk_node node;
-    play(dir, NULL);
+    play(dir, nullptr);
     assert_int_equal(disk_node_open_at(&node, dir, 0), STATUS_OK);
     disk_node_wait_serving(&node);
     for (unsigned i = 0; i < 3; i++) {
@@ -507,7 +507,7 @@ UNIT_WITH(test_recovery__a_removed_node_is_not_recovered, disk_node_make_dir, di
     const char *dir = *state;
     struct recovery_found found;
     struct disk_detail detail = {""};
-    play(dir, NULL);
+    play(dir, nullptr);
     set_voters(dir, false);
     assert_int_equal(recovery_recover(dir, &OPTIONS, &found, &detail), STATUS_DENIED);
     assert_non_null(strstr(detail.text, "was removed from its cluster"));
@@ -520,7 +520,7 @@ UNIT_WITH(test_recovery__a_disk_that_fails_changes_nothing, disk_node_make_dir,
           disk_node_remove_dir)
 {
     const char *dir = *state;
-    play(dir, NULL);
+    play(dir, nullptr);
     no_room = true;
     assert_int_equal(recover(dir), STATUS_DISK_FULL);
     no_room = false;
@@ -545,7 +545,7 @@ UNIT_WITH(test_recovery__refuses_what_would_repeat_a_token, disk_node_make_dir,
     const char *dir = *state;
     struct recovery_found found;
     struct disk_detail detail = {""};
-    play(dir, NULL);
+    play(dir, nullptr);
     assert_int_equal(recovery_look(dir, &found, &detail), STATUS_OK);
     const struct recovery_options low = {.token_floor = found.token};
     assert_int_equal(recovery_recover(dir, &low, &found, &detail), STATUS_INVALID);

@@ -240,10 +240,10 @@ UNIT(test_batch__bytes_outstanding_are_bounded)
 {
     struct batch batch;
     batch_init(&batch);
-    struct batch_entry *flying = NULL;
+    struct batch_entry *flying = nullptr;
     for (size_t sum = 0; sum < BATCH_OUTSTANDING_LEN_MAX; sum += ENTRY_LEN_TARGET) {
         assert_int_equal(add(&batch, ENTRY_LEN_TARGET), STATUS_OK);
-        if (flying == NULL) {
+        if (flying == nullptr) {
             flying = batch_close(&batch); /* in flight counts too */
         }
     }
@@ -256,7 +256,7 @@ UNIT(test_batch__bytes_outstanding_are_bounded)
     list_init(&dropped);
     batch_drop_waiting(&batch, &dropped);
     unsigned count = 0;
-    while (list_pop(&dropped) != NULL) {
+    while (list_pop(&dropped) != nullptr) {
         count++;
     }
     assert_int_equal(count, BATCH_OUTSTANDING_LEN_MAX / ENTRY_LEN_TARGET);

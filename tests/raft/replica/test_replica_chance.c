@@ -26,16 +26,16 @@ static void misfortune(struct world *world)
 {
     unsigned victim = (unsigned)rng_below(&world->rng, world->count);
     uint64_t dice = rng_below(&world->rng, 100);
-    if (dice < 3 && world->nodes[victim].replica != NULL && !world->nodes[victim].stopped) {
+    if (dice < 3 && world->nodes[victim].replica != nullptr && !world->nodes[victim].stopped) {
         world_crash(world, victim);
     } else if (dice < 10) {
         for (unsigned i = 0; i < world->count; i++) {
-            if (world->nodes[i].replica == NULL) {
+            if (world->nodes[i].replica == nullptr) {
                 world_boot(world, i);
                 break;
             }
         }
-    } else if (dice < 11 && world->nodes[victim].replica != NULL) {
+    } else if (dice < 11 && world->nodes[victim].replica != nullptr) {
         world_stop(world, victim, !world->nodes[victim].stopped);
     } else if (dice < 13) {
         world_cut(world, victim, (victim + 1) % world->count, true);
@@ -57,7 +57,7 @@ static void heal(struct world *world)
         for (unsigned j = 0; j < i; j++) {
             world_cut(world, i, j, false);
         }
-        if (world->nodes[i].replica == NULL) {
+        if (world->nodes[i].replica == nullptr) {
             world_boot(world, i);
         }
     }

@@ -141,7 +141,7 @@ static void remove_log(const char *dir)
     assert_int_equal(truncate(path, info.st_size), 0);
     glob_t owners;
     (void)snprintf(path, sizeof path, "%s/owner-*", dir);
-    if (glob(path, 0, NULL, &owners) == 0) {
+    if (glob(path, 0, nullptr, &owners) == 0) {
         assert_int_equal(unlink(owners.gl_pathv[0]), 0);
         globfree(&owners);
     }
@@ -224,14 +224,14 @@ UNIT_WITH(test_replica_disk__a_floor_given_by_hand_is_taken_as_it_is,
 /* Rewrite the identity without what was asked for, as builds before this one left it. */
 static void forget_founding(const char *dir)
 {
-    struct disk *disk = NULL;
+    struct disk *disk = nullptr;
     struct disk_detail detail;
     struct disk_identity identity;
     assert_int_equal(disk_open(dir, &disk, &detail), STATUS_OK);
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_OK);
     identity.bootstrap.voters = 0;
     assert_int_equal(disk_identity_store(disk, &identity, &detail), STATUS_OK);
-    disk_close(disk, NULL, NULL);
+    disk_close(disk, nullptr, nullptr);
 }
 
 UNIT_WITH(test_replica_disk__nothing_is_founded_by_guessing,
@@ -259,7 +259,7 @@ UNIT_WITH(test_replica_disk__a_founder_without_its_log_is_refused,
     char path[512];
     glob_t segments;
     (void)snprintf(path, sizeof path, "%s/raft/0*", dir);
-    assert_int_equal(glob(path, 0, NULL, &segments), 0);
+    assert_int_equal(glob(path, 0, nullptr, &segments), 0);
     for (size_t idx = 0; idx < segments.gl_pathc; idx++) {
         assert_int_equal(unlink(segments.gl_pathv[idx]), 0);
     }

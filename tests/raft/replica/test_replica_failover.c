@@ -578,7 +578,7 @@ UNIT(test_replica_failover__a_completion_may_close)
     assert_int_equal(view.state, REPLICA_STATE_CLOSED);
     assert_null(replica_fsm(closer.replica));
     replica_destroy(closer.replica);
-    world.nodes[0].replica = NULL;
+    world.nodes[0].replica = nullptr;
     world.nodes[0].incarnation++;
     world_deinit(&world);
 }

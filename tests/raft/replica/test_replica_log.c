@@ -181,7 +181,7 @@ static void receive_newer_entry(struct world *world, unsigned idx)
                  .append_entries = {.term = view.term,
                                     .prev_log_index = view.last_index,
                                     .prev_log_term =
-                                        fake_disk_entry(node->disk, view.last_index, NULL),
+                                        fake_disk_entry(node->disk, view.last_index, nullptr),
                                     .leader_commit = view.last_index + 3,
                                     .entries = entries,
                                     .n_entries = 3}},

@@ -58,7 +58,7 @@ static void note_log_lens(struct scene *scene)
     for (unsigned idx = 0; idx < scene->world.count; idx++) {
         struct replica *replica = replica_of(scene, idx);
         uint64_t len = 0;
-        for (raft_index index = replica == NULL ? 0 : raft_last_index(&replica->raft);
+        for (raft_index index = replica == nullptr ? 0 : raft_last_index(&replica->raft);
              index > 0 && index > replica->raft.trail.offset; index--) {
             len += guard_entry_len(replica->guard, index);
         }

@@ -36,7 +36,7 @@ static void on_changed(void *ctx, enum status status)
 static bool assign(struct world *world, unsigned idx, enum role role)
 {
     return replica_assign(world->nodes[A].replica, world->nodes[idx].node_id, role, on_changed,
-                          NULL) == STATUS_OK;
+                          nullptr) == STATUS_OK;
 }
 
 static bool change_is_committed(const struct world *world)
@@ -202,7 +202,7 @@ static bool replay_handover(struct world *world, unsigned *out_follower)
     world_run(world, 3000);
     if (world_leader(world) != A &&
         replica_transfer(world->nodes[world_leader(world)].replica, world->nodes[A].node_id,
-                         on_changed, NULL) != STATUS_OK) {
+                         on_changed, nullptr) != STATUS_OK) {
         return false;
     }
     assert_true(world_run_until(world, a_serves, 3000));

@@ -188,7 +188,7 @@ static void scene_init_sliced(struct scene *scene, uint64_t seed)
     struct fsm_adapter *adapter = &scene->world.nodes[scene->leader].replica->adapter;
     world_run(&scene->world, 100);
     adapter->copies.slice_len = 1;
-    while (adapter->snapshot == NULL) {
+    while (adapter->snapshot == nullptr) {
         write_entry(scene);
     }
     assert_null(table_copy_bytes(adapter->snapshot).base);

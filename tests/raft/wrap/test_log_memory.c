@@ -22,7 +22,7 @@ static uint8_t *add(size_t len, uint8_t filler)
     struct raft_entry entry = {7, RAFT_CHANGE, {bytes, len}, bytes};
     struct raft_entry copy;
     assert_int_equal(copy_entry(&entry, &copy), 0);
-    assert_true(copy.term == 7 && copy.type == RAFT_CHANGE && copy.batch == NULL);
+    assert_true(copy.term == 7 && copy.type == RAFT_CHANGE && copy.batch == nullptr);
     assert_int_equal(copy.buf.len, len);
     assert_int_equal((uintptr_t)copy.buf.base % 8, 0);
     assert_true(memcmp(copy.buf.base, bytes, len) == 0);
@@ -59,7 +59,7 @@ static int setup(void **state)
     return 0;
 }
 
-UNIT_WITH(test_log_memory__empty_chunks_go_back_later_and_one_at_a_time, setup, NULL)
+UNIT_WITH(test_log_memory__empty_chunks_go_back_later_and_one_at_a_time, setup, nullptr)
 {
     uint8_t *entries[12];
     for (size_t i = 0; i < 12; i++) {
@@ -78,7 +78,7 @@ UNIT_WITH(test_log_memory__empty_chunks_go_back_later_and_one_at_a_time, setup, 
     raft_free(entries[11]);
 }
 
-UNIT_WITH(test_log_memory__a_chunk_with_pages_is_filled_before_one_without, setup, NULL)
+UNIT_WITH(test_log_memory__a_chunk_with_pages_is_filled_before_one_without, setup, nullptr)
 {
     uint8_t *entries[3];
     for (size_t i = 0; i < 3; i++) {
@@ -95,7 +95,7 @@ UNIT_WITH(test_log_memory__a_chunk_with_pages_is_filled_before_one_without, setu
     drop(next, 3);
 }
 
-UNIT_WITH(test_log_memory__what_does_not_fit_comes_from_the_heap, setup, NULL)
+UNIT_WITH(test_log_memory__what_does_not_fit_comes_from_the_heap, setup, nullptr)
 {
     uint8_t *entries[LOG_MEMORY_CHUNK_COUNT + 3] = {add(0, 0), add(LOG_MEMORY_CHUNK_LEN + 1, 1)};
     const size_t count = sizeof entries / sizeof entries[0];
@@ -106,5 +106,5 @@ UNIT_WITH(test_log_memory__what_does_not_fit_comes_from_the_heap, setup, NULL)
         assert_true(entries[i][0] == i && entries[i][LOG_MEMORY_CHUNK_LEN / 2] == i);
     }
     drop(entries, count);
-    raft_free(NULL);
+    raft_free(nullptr);
 }

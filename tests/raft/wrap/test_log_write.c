@@ -74,7 +74,7 @@ static int64_t write_in_pool(const struct fixture *fixture, struct iovec bytes, 
     struct iocb *request = &plain;
     struct io_event event;
     assert_int_equal(io_begin(fixture->id, 1, &request), 0);
-    assert_int_equal(io_fetch(fixture->id, 1, 1, &event, NULL), 1);
+    assert_int_equal(io_fetch(fixture->id, 1, 1, &event, nullptr), 1);
     return event.res;
 }
 
@@ -99,7 +99,7 @@ static void expect_in_file(const struct fixture *fixture)
 static void expect_written(struct fixture *fixture)
 {
     struct io_event event;
-    assert_int_equal(io_fetch(fixture->id, 1, 1, &event, NULL), 1);
+    assert_int_equal(io_fetch(fixture->id, 1, 1, &event, nullptr), 1);
     assert_int_equal(event.res, 2 * PART_LEN);
     assert_int_equal(event.data, 7);
     expect_in_file(fixture);
@@ -142,7 +142,7 @@ static unsigned long count_write_calls(void)
     int fd = open("/proc/self/io", O_RDONLY);
     assert_true(read(fd, text, sizeof text - 1) > 0);
     (void)close(fd);
-    return strtoul(strstr(text, "syscw:") + 6, NULL, 10);
+    return strtoul(strstr(text, "syscw:") + 6, nullptr, 10);
 }
 
 UNIT(test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces)
@@ -237,7 +237,7 @@ UNIT(test_log_write__says_why_a_write_failed)
         int code = begin(&fixture);
         if (code != -EAGAIN) {
             assert_int_equal(code, 0);
-            assert_int_equal(io_fetch(fixture.id, 1, 1, &event, NULL), 1);
+            assert_int_equal(io_fetch(fixture.id, 1, 1, &event, nullptr), 1);
             assert_int_equal(event.res, -EBADF);
         }
         fixture.request.aio_flags = 0;

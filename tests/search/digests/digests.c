@@ -322,7 +322,7 @@ static bool stop(unsigned idx, enum action how)
 {
     struct node *node = &cluster.nodes[idx];
     bool is_alike = how == ACTION_STOP_AFTER_SNAPSHOT && !node->is_wrong;
-    if (is_alike || strchr(bounds->stopping, NAMES[idx]) == NULL || !spend(&run.left.stops)) {
+    if (is_alike || strchr(bounds->stopping, NAMES[idx]) == nullptr || !spend(&run.left.stops)) {
         return false;
     }
     node_stop(idx);
@@ -403,7 +403,7 @@ static bool act(unsigned idx, enum action action)
 static bool is_in_turn(unsigned idx, enum action action)
 {
     for (unsigned quick_idx = 0; quick_idx < NODE_COUNT; quick_idx++) {
-        if (has_work(quick_idx) && strchr(bounds->slow, NAMES[quick_idx]) == NULL) {
+        if (has_work(quick_idx) && strchr(bounds->slow, NAMES[quick_idx]) == nullptr) {
             const struct node *quick = &cluster.nodes[quick_idx];
             unsigned first = ACTION_APPLY;
             if (quick->applied == cluster.log_len) {

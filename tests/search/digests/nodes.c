@@ -77,7 +77,7 @@ static uint32_t store_memory(void)
     }
     for (uint32_t probe = 0; probe < MEMORIES_MAX; probe++) {
         uint32_t slot = 1 + (uint32_t)(((hash >> 16) + probe) % (MEMORIES_MAX - 1));
-        if (memories[slot] == NULL) {
+        if (memories[slot] == nullptr) {
             memories[slot] = xcalloc(1, sizeof memory);
             *memories[slot] = memory;
         }
@@ -199,7 +199,7 @@ void node_receive(unsigned idx, unsigned sender_idx)
     self->inbox[sender_idx] &= (uint16_t) ~(1u << bit);
     struct frame_digest frame = {.index = cluster.log[bit / 2].index,
                                  .digest = bit % 2 == 0 ? DIGEST_SOUND : DIGEST_WRONG};
-    frame_digest_encode(&frame, outbox_frame(NULL));
+    frame_digest_encode(&frame, outbox_frame(nullptr));
     consistency_receive(live, id_of(sender_idx), buf_slice(&frame_bytes));
     consistency_turn(live);
     leave();
@@ -277,7 +277,7 @@ uint64_t fsm_digest(const struct fsm *fsm)
 struct timeouts *replica_timeouts(const struct replica *replica)
 {
     (void)replica;
-    return NULL;
+    return nullptr;
 }
 
 uint64_t timeouts_ns(const struct timeouts *timeouts, enum timeout timeout)

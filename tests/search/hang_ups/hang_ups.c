@@ -318,7 +318,7 @@ static bool step(unsigned delay)
 static void describe(unsigned delay)
 {
     static const char *const parties[] = {"late", "next", "other", "third"};
-    static const char *const verbs[] = {NULL,    "connects", "sends",
+    static const char *const verbs[] = {nullptr,    "connects", "sends",
                                         "pings", "closes",   "half-closes"};
     printf("after %u pauses:", delay);
     const struct move *move = &script->moves[schedule.move_count];
@@ -438,18 +438,22 @@ int main(int argc, char **argv)
 {
     static const struct search_world world = {begin, step, describe, fingerprint, save, load};
     static const struct search_row rows[] = {
-        {"new-socket", SEARCH_TIER_CI, &new_socket, {WAITS}, NULL},
-        {"open-socket", SEARCH_TIER_CI, &open_socket, {READ_FIRST, WAITS}, NULL},
-        {"late-shutdown", SEARCH_TIER_CI, &late_shutdown, {READ_FIRST, WAITS}, NULL},
-        {"unread-reply", SEARCH_TIER_CI, &unread_reply, {UNDELIVERED}, NULL},
-        {"after-poll", SEARCH_TIER_CI, &after_poll, {UNDELIVERED}, NULL},
-        {"full-port", SEARCH_TIER_CI, &full_port, {READ_FIRST, DROPPED}, NULL},
-        {"in-process", SEARCH_TIER_CI, &in_process, {DROPPED, UNDELIVERED}, NULL},
-        {"to-process", SEARCH_TIER_CI, &to_process, {READ_FIRST, WAITS}, NULL},
-        {"to-socket", SEARCH_TIER_CI, &to_socket, {DROPPED}, NULL},
-        {"half-closed", SEARCH_TIER_CI, &half_closed, {NULL}, RULE_ORDER},
-        {"busy-socket", SEARCH_TIER_RELEASE, &busy_socket, {READ_FIRST, WAITS, UNDELIVERED}, NULL},
-        {"slow-connects", SEARCH_TIER_RELEASE, &slow_connects, {READ_FIRST, WAITS}, NULL},
+        {"new-socket", SEARCH_TIER_CI, &new_socket, {WAITS}, nullptr},
+        {"open-socket", SEARCH_TIER_CI, &open_socket, {READ_FIRST, WAITS}, nullptr},
+        {"late-shutdown", SEARCH_TIER_CI, &late_shutdown, {READ_FIRST, WAITS}, nullptr},
+        {"unread-reply", SEARCH_TIER_CI, &unread_reply, {UNDELIVERED}, nullptr},
+        {"after-poll", SEARCH_TIER_CI, &after_poll, {UNDELIVERED}, nullptr},
+        {"full-port", SEARCH_TIER_CI, &full_port, {READ_FIRST, DROPPED}, nullptr},
+        {"in-process", SEARCH_TIER_CI, &in_process, {DROPPED, UNDELIVERED}, nullptr},
+        {"to-process", SEARCH_TIER_CI, &to_process, {READ_FIRST, WAITS}, nullptr},
+        {"to-socket", SEARCH_TIER_CI, &to_socket, {DROPPED}, nullptr},
+        {"half-closed", SEARCH_TIER_CI, &half_closed, {nullptr}, RULE_ORDER},
+        {"busy-socket",
+         SEARCH_TIER_RELEASE,
+         &busy_socket,
+         {READ_FIRST, WAITS, UNDELIVERED},
+         nullptr},
+        {"slow-connects", SEARCH_TIER_RELEASE, &slow_connects, {READ_FIRST, WAITS}, nullptr},
         {0},
     };
     return search_main(argc, argv, &world, rows);

@@ -55,7 +55,7 @@ static void on_turn_over(void *ctx, uint64_t now_ns)
 static void open_api(void)
 {
     char directory[] = "/tmp/tenure-search-XXXXXX";
-    CHECK(mkdtemp(directory) != NULL);
+    CHECK(mkdtemp(directory) != nullptr);
     (void)snprintf(stage.path, sizeof stage.path, "%s/api.sock", directory);
     const struct api_config config = {.socket = {.path = stage.path, .mode = 0600, .gid = -1},
                                       .connections_max = stage.config.connections_max};
@@ -71,9 +71,9 @@ void stage_open(const struct stage_config *config)
     stage.config = *config;
     CHECK(loop_create(&stage.loop) == STATUS_OK);
     open_api();
-    loop_add_turn_end(stage.loop, on_node_turn, NULL);
+    loop_add_turn_end(stage.loop, on_node_turn, nullptr);
     stage.io = inproc_io(inproc_create(stage.loop, stage.api));
-    loop_add_turn_end(stage.loop, on_turn_over, NULL);
+    loop_add_turn_end(stage.loop, on_turn_over, nullptr);
 }
 
 struct api *stage_api(void)

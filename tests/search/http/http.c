@@ -152,7 +152,7 @@ static struct call *begin_call(unsigned verb)
     unsigned verbs = facts->call_count == 0 ? bounds->first_verbs : bounds->next_verbs;
     if ((verbs & BIT(verb)) == 0 || facts->call_count == bounds->calls_max ||
         (facts->call_count > 0 && !last_call()->is_given_up)) {
-        return NULL;
+        return nullptr;
     }
     facts->calls[facts->call_count] = (struct call){
         .write = {.call = facts->call_count, .verb = (uint8_t)verb},
@@ -166,8 +166,8 @@ static bool sends_home(unsigned choice)
 {
     enum path path = choice / VERB_COUNT;
     unsigned paths = facts->call_count == 0 ? bounds->paths : BIT(PATH_FRESH);
-    struct call *call = (paths & BIT(path)) != 0 ? begin_call(choice % VERB_COUNT) : NULL;
-    if (call == NULL) {
+    struct call *call = (paths & BIT(path)) != 0 ? begin_call(choice % VERB_COUNT) : nullptr;
+    if (call == nullptr) {
         return false;
     }
     call->stage = path == PATH_RETRANSMITTED ? STAGE_IN_NETWORK : STAGE_ARRIVED;
@@ -182,8 +182,8 @@ static bool sends_home(unsigned choice)
 /* The other node is up to date, and nothing delays it. */
 static bool writes_away(unsigned verb)
 {
-    struct call *call = facts->call_count > 0 ? begin_call(verb) : NULL;
-    if (call == NULL) {
+    struct call *call = facts->call_count > 0 ? begin_call(verb) : nullptr;
+    if (call == nullptr) {
         return false;
     }
     struct write write = call->write;
@@ -628,16 +628,16 @@ int main(int argc, char **argv)
 {
     static const struct search_world search = {begin, step, describe, fingerprint, save, load};
     static const struct search_row rows[] = {
-        {"verbs", SEARCH_TIER_CI, &verbs, {OVERTAKEN, SERVED}, NULL},
-        {"connections", SEARCH_TIER_CI, &connections, {OLD_COUNT, PROMPT, FOUND, AGAIN}, NULL},
-        {"quick-commits", SEARCH_TIER_CI, &quick_commits, {OVERTAKEN, FOUND, AGAIN}, NULL},
-        {"one-fault", SEARCH_TIER_CI, &one_fault, {OLD_COUNT, PROMPT, NEW_LEADER}, NULL},
-        {"elections", SEARCH_TIER_RELEASE, &elections, {OLD_COUNT, NEW_LEADER}, NULL},
-        {"at-leader", SEARCH_TIER_CI, &at_leader, {OVERTAKEN, PROMPT, FOUND}, NULL},
-        {"with-index", SEARCH_TIER_CI, &with_index, {OVERTAKEN}, NULL},
-        {"impatient", SEARCH_TIER_CI, &impatient, {NULL}, RULE_ORDER},
-        {"two-questions", SEARCH_TIER_RELEASE, &two_questions, {OLD_COUNT, NEW_LEADER}, NULL},
-        {"three-calls", SEARCH_TIER_RELEASE, &three_calls, {OVERTAKEN, PROMPT}, NULL},
+        {"verbs", SEARCH_TIER_CI, &verbs, {OVERTAKEN, SERVED}, nullptr},
+        {"connections", SEARCH_TIER_CI, &connections, {OLD_COUNT, PROMPT, FOUND, AGAIN}, nullptr},
+        {"quick-commits", SEARCH_TIER_CI, &quick_commits, {OVERTAKEN, FOUND, AGAIN}, nullptr},
+        {"one-fault", SEARCH_TIER_CI, &one_fault, {OLD_COUNT, PROMPT, NEW_LEADER}, nullptr},
+        {"elections", SEARCH_TIER_RELEASE, &elections, {OLD_COUNT, NEW_LEADER}, nullptr},
+        {"at-leader", SEARCH_TIER_CI, &at_leader, {OVERTAKEN, PROMPT, FOUND}, nullptr},
+        {"with-index", SEARCH_TIER_CI, &with_index, {OVERTAKEN}, nullptr},
+        {"impatient", SEARCH_TIER_CI, &impatient, {nullptr}, RULE_ORDER},
+        {"two-questions", SEARCH_TIER_RELEASE, &two_questions, {OLD_COUNT, NEW_LEADER}, nullptr},
+        {"three-calls", SEARCH_TIER_RELEASE, &three_calls, {OVERTAKEN, PROMPT}, nullptr},
         {0},
     };
     return search_main(argc, argv, &search, rows);

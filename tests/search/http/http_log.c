@@ -31,7 +31,7 @@ static void on_result(void *ctx, uint32_t place, struct slice bytes)
 static void apply(struct fsm *fsm, struct command command)
 {
     const struct entry entry = {.stamp_ms = STAMP_MS, .commands = &command, .command_count = 1};
-    fsm_apply(fsm, fsm_index(fsm) + 1, &entry, on_result, NULL);
+    fsm_apply(fsm, fsm_index(fsm) + 1, &entry, on_result, nullptr);
 }
 
 static struct lease_view lease_of(const struct fsm *fsm)
@@ -101,7 +101,7 @@ struct command log_command(struct write write)
         .ordered = write.is_ordered,
         .seen = {.index = write.seen_index, .place = POSITION_PLACE_END},
     };
-    op.keys = names_key ? &keys[2 - op.key_count] : NULL;
+    op.keys = names_key ? &keys[2 - op.key_count] : nullptr;
     op.may_extend = op.ordered && op_can_extend(&op);
     return (struct command){.origin = origins[write.origin], .sequence = write.sequence, .op = op};
 }

@@ -232,12 +232,12 @@ void link_push(struct link *link, struct message message)
 
 void node_start(enum node_id node, uint64_t random)
 {
-    if (shared_outbox == NULL) {
+    if (shared_outbox == nullptr) {
         shared_outbox = outbox_create(&(struct transport){.send = send_notice});
         const struct command command = log_command((struct write){0});
         alice_slot = prompt_slot_idx(&command.op);
     }
-    struct prompt_writes *created = prompt_writes_create(NULL, shared_outbox, NULL, random);
+    struct prompt_writes *created = prompt_writes_create(nullptr, shared_outbox, nullptr, random);
     memcpy(&prompts[node], created, PROMPT_HEAD_LEN);
     prompts[node].slots[alice_slot] = created->slots[alice_slot];
     list_init(&prompts[node].queries);
@@ -313,7 +313,7 @@ void node_fingerprint(void)
     }
     for (unsigned i = 0; i < world.facts.call_count; i++) {
         const struct json_order *order = &world.json_calls[i].order;
-        bool asks = order->query.on_index != NULL && list_linked(&order->query.link);
+        bool asks = order->query.on_index != nullptr && list_linked(&order->query.link);
         SEARCH_MIX(world.notes[i], order->index, asks ? order->query.number : 0,
                    order->awaits_leader, order->awaited_hang_up, order->was_overtaken);
     }

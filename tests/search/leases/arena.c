@@ -40,7 +40,7 @@ void *__wrap_calloc(size_t count, size_t len)
 void *__wrap_realloc(void *old, size_t len)
 {
     void *block = __wrap_malloc(len);
-    if (old != NULL) {
+    if (old != nullptr) {
         size_t old_len;
         memcpy(&old_len, (uint8_t *)old - ALIGNMENT, sizeof old_len);
         memcpy(block, old, old_len < len ? old_len : len);

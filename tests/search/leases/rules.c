@@ -50,7 +50,8 @@ static const struct seen_ticket *continued_ticket(const struct attempt *attempt,
     for (unsigned i = 0; i < NEEDS_MAX; i++) {
         asked[attempt->step->needs[i].key] += attempt->step->needs[i].weight;
     }
-    return ticket->number != 0 && memcmp(asked, ticket->asked, sizeof asked) == 0 ? ticket : NULL;
+    return ticket->number != 0 && memcmp(asked, ticket->asked, sizeof asked) == 0 ? ticket
+                                                                                  : nullptr;
 }
 
 /* Q2 and Q4. Only an acquire leaves room for older tickets. */
@@ -65,7 +66,7 @@ static bool fits(const struct attempt *attempt, const struct table *table, struc
         for (unsigned owner = 0; owner < OWNERS; owner++) {
             const struct seen_ticket *ticket = &table->tickets[key][owner];
             if ((key != step->key || owner != attempt->owner) && ticket->weights[need.key] != 0 &&
-                (own == NULL || ticket->number < own->number)) {
+                (own == nullptr || ticket->number < own->number)) {
                 total += ticket->weights[need.key];
                 need.limit = min_u64(need.limit, ticket->limits[need.key]);
             }
@@ -247,15 +248,15 @@ static void expect_ticket(const struct world *world, const struct attempt *attem
     const struct step *step = attempt->step;
     enum outcome_kind kind = attempt->outcome.kind;
     const struct seen_ticket *continued = continued_ticket(attempt, before);
-    if (continued == NULL || step->waits || kind == OUTCOME_KIND_GRANTED) {
+    if (continued == nullptr || step->waits || kind == OUTCOME_KIND_GRANTED) {
         *ticket = (struct seen_ticket){0};
     }
     if (!step->waits || (kind != OUTCOME_KIND_HELD && kind != OUTCOME_KIND_FULL) ||
         is_held_by(&before->leases[step->key], attempt->owner)) {
         return;
     }
-    ticket->number = continued != NULL ? continued->number : world->table.last_token;
-    search_require(continued != NULL || ticket->number > before->last_token,
+    ticket->number = continued != nullptr ? continued->number : world->table.last_token;
+    search_require(continued != nullptr || ticket->number > before->last_token,
                    "Q4: a new ticket is the youngest");
     ticket->expiry_ms = before->clock_ms + ticket_ttl_ms(step->ttl_ms);
     ticket->weights[step->key] = PERMIT_ALL;
@@ -269,7 +270,7 @@ static void expect_ticket(const struct world *world, const struct attempt *attem
         ticket->limits[need->key] = stands ? need->limit : 0;
         stands = stands && need->key != last;
     }
-    search_reach(continued != NULL, "a ticket is continued");
+    search_reach(continued != nullptr, "a ticket is continued");
 }
 
 /* Fills in the leases that the command has written. */
@@ -360,7 +361,7 @@ static void note_history(struct world *world, const struct attempt *attempt,
     bool may_grant = step->op == OP_KIND_TAKE || step->op == OP_KIND_CLAIM ||
                      step->op == OP_KIND_ACQUIRE || step->reestablish;
     known->has_grant_under_way =
-        world->leader_table != NULL &&
+        world->leader_table != nullptr &&
         (known->has_grant_under_way || (may_grant && attempt->owner == owner));
     if (known->granted[0] == 0) {
         known->history = 0;
@@ -546,7 +547,7 @@ static void check_key(struct world *world, unsigned key)
 void rules_check_state(struct world *world)
 {
     const char *broken = invariants_check(world->fsm);
-    search_require(broken == NULL, broken);
+    search_require(broken == nullptr, broken);
     for (unsigned key = 0; key < KEYS; key++) {
         check_key(world, key);
     }

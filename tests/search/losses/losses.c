@@ -145,7 +145,7 @@ static struct op op_of(enum op_kind kind, const char *owner, const struct key_it
                        .ns = slice_text(TABLE_NAMESPACE),
                        .owner = slice_text(owner),
                        .keys = item,
-                       .key_count = item != NULL,
+                       .key_count = item != nullptr,
                        .ttl_ms = kind == OP_KIND_RELEASE ? 0 : TTL_MS};
 }
 
@@ -209,7 +209,7 @@ static void call_one_key(struct table *table, enum step step)
 /* Alice keeps her list by the departures, and reads it again when she is told to. */
 static void renew_all(struct table *table)
 {
-    struct op op = op_of(OP_KIND_RENEW_ALL, "alice", NULL);
+    struct op op = op_of(OP_KIND_RENEW_ALL, "alice", nullptr);
     op.has_set_version = callers->has_set_version;
     op.set_version = callers->set_version;
     const struct result *result = table_run(table, &op);
@@ -279,11 +279,11 @@ static void deliver_release(struct table *table)
     (void)table_run(table, &op);
     bool has_ended = token != token_of_alice(table, 0);
 
-    const char *limit = late->is_channel_lost ? RULE_LATE_CHANNEL : NULL;
+    const char *limit = late->is_channel_lost ? RULE_LATE_CHANNEL : nullptr;
     bool is_limit_checked =
-        limit != NULL && bounds->limit != NULL && strcmp(limit, bounds->limit) == 0;
-    if (late->is_overtaken && token != 0 && (limit == NULL || is_limit_checked)) {
-        search_require(!has_ended, limit != NULL ? limit : RULE_LATE);
+        limit != nullptr && bounds->limit != nullptr && strcmp(limit, bounds->limit) == 0;
+    if (late->is_overtaken && token != 0 && (limit == nullptr || is_limit_checked)) {
+        search_require(!has_ended, limit != nullptr ? limit : RULE_LATE);
         search_reach(late->loss_count < callers->loss_count,
                      op.ordered ? "index refused" : "channel refused");
         search_reach(late->loss_count == 1 && callers->loss_count == 2, "refused after two losses");
@@ -365,7 +365,7 @@ static bool is_possible(enum step step)
 
 static void play(struct table *table, enum step step)
 {
-    if (calls[step].owner != NULL) {
+    if (calls[step].owner != nullptr) {
         call_one_key(table, step);
     } else if (step == STEP_RENEW_ALL) {
         renew_all(table);
@@ -474,45 +474,47 @@ static void load(const uint8_t *bytes, size_t len)
 int main(int argc, char **argv)
 {
     const struct search_row rows[] = {
-        {"leases", SEARCH_TIER_CI, BOUNDS(LEASES, {2, 1, 2}, 1, NULL), LEASE_SITUATIONS, NULL},
-        {"lost-leases", SEARCH_TIER_CI, BOUNDS(LEASES, {1, 2, 2}, 1, NULL), LEASE_SITUATIONS, NULL},
+        {"leases", SEARCH_TIER_CI, BOUNDS(LEASES, {2, 1, 2}, 1, nullptr), LEASE_SITUATIONS,
+         nullptr},
+        {"lost-leases", SEARCH_TIER_CI, BOUNDS(LEASES, {1, 2, 2}, 1, nullptr), LEASE_SITUATIONS,
+         nullptr},
         {"departures",
          SEARCH_TIER_CI,
-         BOUNDS(DEPARTURES, {1, 1, 4}, 1, NULL),
+         BOUNDS(DEPARTURES, {1, 1, 4}, 1, nullptr),
          {"listed again", "departure named"},
-         NULL},
+         nullptr},
         {"late",
          SEARCH_TIER_CI,
-         BOUNDS(ORDER | INDEXES | CHANNELS, {2, 3, 2}, 1, NULL),
+         BOUNDS(ORDER | INDEXES | CHANNELS, {2, 3, 2}, 1, nullptr),
          {"index refused", "channel refused", "release served"},
-         NULL},
+         nullptr},
         {"late-renew-all",
          SEARCH_TIER_CI,
-         BOUNDS(INDEXES | WITH(STEP_RENEW_ALL), {2, 2, 2}, 1, NULL),
+         BOUNDS(INDEXES | WITH(STEP_RENEW_ALL), {2, 2, 2}, 1, nullptr),
          {"overtaken by renew_all", "index refused"},
-         NULL},
+         nullptr},
         {"late-twice",
          SEARCH_TIER_CI,
-         BOUNDS(INDEXES, {1, 2, 3}, 2, NULL),
+         BOUNDS(INDEXES, {1, 2, 3}, 2, nullptr),
          {"refused after two losses", "release served"},
-         NULL},
+         nullptr},
         {"origins",
          SEARCH_TIER_CI,
-         BOUNDS(BY_HAND | WITH(STEP_RELEASE) | WITH(STEP_AGE), {1, 5, 2}, 2, NULL),
+         BOUNDS(BY_HAND | WITH(STEP_RELEASE) | WITH(STEP_AGE), {1, 5, 2}, 2, nullptr),
          {"origin reopened"},
-         NULL},
+         nullptr},
         {"limit-lost-channel",
          SEARCH_TIER_CI,
          BOUNDS(CHANNELS, {0, 2, 2}, 1, RULE_LATE_CHANNEL),
-         {NULL},
+         {nullptr},
          RULE_LATE_CHANNEL},
-        {"leases-deep", SEARCH_TIER_RELEASE, BOUNDS(LEASES, {2, 2, 2}, 1, NULL), LEASE_SITUATIONS,
-         NULL},
+        {"leases-deep", SEARCH_TIER_RELEASE, BOUNDS(LEASES, {2, 2, 2}, 1, nullptr),
+         LEASE_SITUATIONS, nullptr},
         {"all-twice",
          SEARCH_TIER_RELEASE,
-         BOUNDS(LEASES | INDEXES | CHANNELS, {1, 1, 1}, 2, NULL),
+         BOUNDS(LEASES | INDEXES | CHANNELS, {1, 1, 1}, 2, nullptr),
          {"listed again", "refused after two losses"},
-         NULL},
+         nullptr},
         {0},
     };
     const struct search_world search = {begin, take_step, describe, fingerprint, save, load};

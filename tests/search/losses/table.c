@@ -16,7 +16,7 @@ static void on_result(void *ctx, uint32_t place, struct slice bytes)
 {
     (void)ctx;
     (void)place;
-    if (decoder == NULL) {
+    if (decoder == nullptr) {
         decoder = result_decoder_create();
         buf_init(&answer, TABLE_LEN_MAX);
     }
@@ -35,7 +35,7 @@ const struct result *table_run_at(struct table *table, uint64_t index, const str
     }
     const struct entry entry = {
         .stamp_ms = fsm_clock_ms(table->fsm), .commands = &command, .command_count = 1};
-    fsm_apply(table->fsm, index, &entry, on_result, NULL);
+    fsm_apply(table->fsm, index, &entry, on_result, nullptr);
     return &result;
 }
 
@@ -51,7 +51,7 @@ const struct result *table_run(struct table *table, const struct op *op)
 
 void table_advance(struct table *table, uint64_t index, uint64_t clock_ms)
 {
-    fsm_apply(table->fsm, index, &(struct entry){.stamp_ms = clock_ms}, NULL, NULL);
+    fsm_apply(table->fsm, index, &(struct entry){.stamp_ms = clock_ms}, nullptr, nullptr);
 }
 
 struct lease_view table_lease(const struct fsm *fsm, const char *key)
@@ -64,7 +64,7 @@ struct lease_view table_lease(const struct fsm *fsm, const char *key)
 
 void table_store(const struct fsm *fsm, struct table_image *out_image)
 {
-    search_require(invariants_check(fsm) == NULL, "the table keeps its invariants");
+    search_require(invariants_check(fsm) == nullptr, "the table keeps its invariants");
     struct buf bytes;
     buf_init(&bytes, SEARCH_STATE_LEN_MAX);
     snapshot_encode(fsm, &bytes);
@@ -76,7 +76,7 @@ void table_store(const struct fsm *fsm, struct table_image *out_image)
 
 struct fsm *table_load(const struct table_image *image)
 {
-    struct fsm *fsm = NULL;
+    struct fsm *fsm = nullptr;
     uint32_t version = 0;
     const char *why = "";
     enum status status = snapshot_decode(slice_from(image->bytes, image->len),

@@ -74,11 +74,11 @@ void *arena_malloc(size_t len)
 {
     len = (len + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
     struct block **link = &arena.free_lists[len % LIST_COUNT];
-    while (*link != NULL && (*link)->len != len) {
+    while (*link != nullptr && (*link)->len != len) {
         link = &(*link)->next_free;
     }
     struct block *block = *link;
-    if (block != NULL) {
+    if (block != nullptr) {
         *link = block->next_free;
         return block + 1;
     }
@@ -97,7 +97,7 @@ void *arena_calloc(size_t count, size_t len)
 void *arena_realloc(void *old, size_t len)
 {
     void *bytes = arena_malloc(len);
-    if (old != NULL) {
+    if (old != nullptr) {
         size_t old_len = ((struct block *)old - 1)->len;
         memcpy(bytes, old, old_len < len ? old_len : len);
         arena_free(old);
@@ -107,7 +107,7 @@ void *arena_realloc(void *old, size_t len)
 
 void arena_free(void *bytes)
 {
-    if (bytes != NULL) {
+    if (bytes != nullptr) {
         struct block *block = (struct block *)bytes - 1;
         block->next_free = arena.free_lists[block->len % LIST_COUNT];
         arena.free_lists[block->len % LIST_COUNT] = block;

@@ -10,7 +10,7 @@ static void mix_state_machine(void)
     const struct fsm *fsm = world.fsm;
     SEARCH_MIX(fsm->table.lease_digest, fsm->tickets.digest, fsm->origins.outcome_digest,
                fsm->token, fsm->clock_ms);
-    for (struct tree_node *node = tree_first(&fsm->origins.origins); node != NULL;
+    for (struct tree_node *node = tree_first(&fsm->origins.origins); node != nullptr;
          node = tree_next(node)) {
         const struct origin *origin = CONTAINER_OF(node, struct origin, node);
         SEARCH_MIX(origin->number, origin->confirmed);
@@ -27,7 +27,7 @@ static void mix_jobs(const struct router *router)
             const struct job *job = CONTAINER_OF_CONST(link, struct job, link);
             SEARCH_MIX(idx, job->kind, job->origin, job->sequence, job->attempts, job->open,
                        job->open_first, job->needs_room, job->sent_term == world.term,
-                       job->proposal != NULL, call_of(job->request), job->part, job->hold.key,
+                       job->proposal != nullptr, call_of(job->request), job->part, job->hold.key,
                        job->last_status);
         }
     }
@@ -63,14 +63,14 @@ static void mix_router(const struct router *router)
 static void mix_request(unsigned call)
 {
     const struct request *request = world.requests[call];
-    SEARCH_MIX(call, request->state, request->urgent, request->refusal != NULL, request->is_heir,
+    SEARCH_MIX(call, request->state, request->urgent, request->refusal != nullptr, request->is_heir,
                world.waited_ms_max[call]);
     for (uint32_t idx = 0; idx < request->part_count; idx++) {
         const struct request_part *part = &request->parts[idx];
         SEARCH_MIX(part->done, part->status, part->granted, request->outcomes[idx].outcome.kind);
     }
     const struct waiter *waiter = request->waiter;
-    if (waiter != NULL) {
+    if (waiter != nullptr) {
         SEARCH_MIX(waiter->state, waiter->sent, waiter_waited_ms(waiter),
                    waiter->until_ns <= world.now_ns, waiter->woken_at.index, waiter->queue->state,
                    waiter->queue->holder[0], waiter->queue->changed_at.index);
@@ -104,8 +104,10 @@ static void mix_messages(const struct messages *messages)
     for (unsigned idx = 0; idx < messages->count; idx++) {
         const struct message *message = messages->items[idx];
         uint64_t slot = message->ticket.id % ROUTER_JOBS_MAX;
-        const struct job *job = slot < world.router->slot_count ? world.router->slots[slot] : NULL;
-        bool has_job = job != NULL && job->id == message->ticket.id && job->state != JOB_STATE_FREE;
+        const struct job *job =
+            slot < world.router->slot_count ? world.router->slots[slot] : nullptr;
+        bool has_job =
+            job != nullptr && job->id == message->ticket.id && job->state != JOB_STATE_FREE;
         SEARCH_MIX(has_job ? job->sequence + 1 : 0, message->ticket.attempt,
                    world.term - message->term, message->call, message->status, message->is_proposal,
                    message->is_submitted, message->is_awaited);

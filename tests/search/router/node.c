@@ -66,9 +66,9 @@ static void on_result(void *ctx, uint32_t place, struct slice bytes)
 /* Returns the command's result, which the caller frees. The node sees each entry at once. */
 static struct message *log_apply(const struct command *command)
 {
-    struct message *result = NULL;
+    struct message *result = nullptr;
     uint64_t index = fsm_index(world.fsm) + 1;
-    const struct entry entry = {world.clock_ms, command, command != NULL ? 1 : 0};
+    const struct entry entry = {world.clock_ms, command, command != nullptr ? 1 : 0};
     fsm_apply(world.fsm, index, &entry, on_result, (void *)&result);
     waiters_changed(router_waiters(world.router), fsm_changes(world.fsm));
     for (uint32_t idx = 0; idx < fsm_wakeup_count(world.fsm); idx++) {
@@ -80,7 +80,7 @@ static struct message *log_apply(const struct command *command)
 
 void log_tick(void)
 {
-    free(log_apply(NULL));
+    free(log_apply(nullptr));
 }
 
 void log_commit_first(void)
@@ -202,7 +202,7 @@ void node_lose_leader(void)
 
 static void start_router(void)
 {
-    world.router = router_create(++world.term, on_withdraw, NULL);
+    world.router = router_create(++world.term, on_withdraw, nullptr);
     router_cut_finely(world.router, true);
     router_keep_origin(world.router);
     node_learn_leader(world.role);
@@ -257,7 +257,7 @@ void node_restart(void)
 
 unsigned call_of(const struct request *request)
 {
-    return request != NULL && !request->own ? (unsigned)(request->asked - world.asked) : NO_CALL;
+    return request != nullptr && !request->own ? (unsigned)(request->asked - world.asked) : NO_CALL;
 }
 
 static void end_call(unsigned call, bool is_delivered)
@@ -373,7 +373,7 @@ static void read_calls(void)
         if (world.calls[idx].stage != STAGE_SENT) {
             continue;
         }
-        CHECK(router_submit(world.router, &world.asked[idx], UINT64_MAX / 2, NULL,
+        CHECK(router_submit(world.router, &world.asked[idx], UINT64_MAX / 2, nullptr,
                             &world.requests[idx]) == STATUS_OK);
         if (world.asked[idx].wait_ms > 0) {
             router_await(world.router, world.requests[idx], world.now_ns);

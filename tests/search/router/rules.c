@@ -148,7 +148,7 @@ void rules_on_reply(unsigned call, const struct proto_reply *reply)
                        "without a fault, no call fails before its deadline");
         search_require(verdict != VERDICT_DONE || reply->waited_ms <= world.waited_ms_max[call],
                        "P3: a reported wait ends before its grant");
-        search_reach(verdict == VERDICT_DONE && world.requests[call]->refusal != NULL,
+        search_reach(verdict == VERDICT_DONE && world.requests[call]->refusal != nullptr,
                      "a wait is granted");
         search_reach(verdict == VERDICT_DONE && holder_of(key) == PARTY_NOBODY &&
                          asked->op.ttl_ms > 0 && world.clock_jump_count > 1,

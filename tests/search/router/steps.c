@@ -57,7 +57,7 @@ static struct proto_request request_of(enum call_kind kind)
                .owner = op != 0 ? slice_text("Alice") : (struct slice){0},
                .ttl_ms = op != 0 && op != OP_KIND_RELEASE ? LEASE_TTL_MS : 0,
                .reestablish = kind == CALL_KIND_REESTABLISH,
-               .keys = key_count > 0 ? &world_keys[KEY_COUNT - key_count] : NULL,
+               .keys = key_count > 0 ? &world_keys[KEY_COUNT - key_count] : nullptr,
                .key_count = key_count},
     };
 }
@@ -127,8 +127,8 @@ static bool pass_deadline(unsigned which)
 static bool end_wait(unsigned which)
 {
     bool is_submitted = is_open_write(which) && world.calls[which].stage == STAGE_SUBMITTED;
-    struct waiter *waiter = is_submitted ? world.requests[which]->waiter : NULL;
-    if (waiter == NULL || waiter->until_ns <= world.now_ns) {
+    struct waiter *waiter = is_submitted ? world.requests[which]->waiter : nullptr;
+    if (waiter == nullptr || waiter->until_ns <= world.now_ns) {
         return false;
     }
     heap_remove(&world.router->waiters->timers, &waiter->timer);
@@ -343,7 +343,7 @@ static bool forget_origin(unsigned which)
     const struct router *router = world.router;
     uint64_t number = which == 0 ? router->origin : router->parking.origins[which - 1].origin;
     struct origin *origin = origin_find(&world.fsm->origins, number);
-    if (origin == NULL || !spend_fault(FAULT_FORGOTTEN_ORIGIN)) {
+    if (origin == nullptr || !spend_fault(FAULT_FORGOTTEN_ORIGIN)) {
         return false;
     }
     origin_forget(&world.fsm->origins, origin);

@@ -53,7 +53,7 @@ static void send_call(struct flight *flight, enum op_kind kind, const struct ten
                                   .reestablish = call->reestablish,
                                   .guarded = item->has_if_token,
                                   .if_token = item->if_token};
-        if (item->identity != NULL) {
+        if (item->identity != nullptr) {
             memcpy(write->identity, item->identity, item->identity_len);
         }
         service_send(service, write);
@@ -97,7 +97,7 @@ static enum tenure_error end_call(const struct flight *flight, struct tenure_rep
     }
     if (is_error && history_draw(history, 4) != 0) {
         enum status status = kind == OUTCOME_KIND_UNKNOWN ? STATUS_UNKNOWN : STATUS_DEADLINE;
-        return failure_set(out_failure, status, (struct slice){0}, NULL);
+        return failure_set(out_failure, status, (struct slice){0}, nullptr);
     }
     /* A claim of one key stands for a call that waits at the node, so its TTL counts from later. */
     bool has_waited = first->kind == OP_KIND_CLAIM && count == 1 && kind == OUTCOME_KIND_GRANTED;
@@ -111,7 +111,7 @@ static enum tenure_error end_call(const struct flight *flight, struct tenure_rep
                                                      .message_len = MESSAGE_LEN,
                                                      .request = &request,
                                                      .sent_ns = ms_to_ns(first->sent_ms)});
-    if (out_failure != NULL) {
+    if (out_failure != nullptr) {
         *out_failure = (struct tenure_failure){.error = TENURE_ERROR_NONE};
     }
     return TENURE_ERROR_NONE;
@@ -187,8 +187,8 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
             idx = (idx + 1) % count;
         }
         if (advance_in_pass(&flights[idx], &calls[idx], idx)) {
-            struct tenure_reply *reply = NULL;
-            enum tenure_error error = end_call(&flights[idx], &reply, NULL);
+            struct tenure_reply *reply = nullptr;
+            enum tenure_error error = end_call(&flights[idx], &reply, nullptr);
             size_t item_count = calls[idx].call.item_count;
             cb(ctx, idx, error, reply);
             for (size_t k = 0; calls[idx].method == PROTO_METHOD_RENEW && k < item_count; k++) {
@@ -229,7 +229,7 @@ enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadlin
     (void)out_failure;
     struct change change;
     threads_wait(has_next, watch, tenure_now_ns() + ms_to_ns(deadline_ms));
-    *out_change = NULL;
+    *out_change = nullptr;
     if (service_next_change(service, &change)) {
         watch->change = (struct tenure_change){.kind = (enum tenure_change_kind)change.kind,
                                                .ns = (const char *)change.ns.base,

@@ -63,7 +63,7 @@ static void shorten(struct schedule *schedule)
 /* Returns 0 unless the text is a positive number. */
 static uint64_t number_of(const char *text)
 {
-    char *end = NULL;
+    char *end = nullptr;
     long long number = strtoll(text, &end, 10);
     return *end == '\0' && number > 0 ? (uint64_t)number : 0;
 }
@@ -76,9 +76,9 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "usage: keeper_sim SEEDS [FIRST]\n");
         return 2;
     }
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
     struct schedule *schedule =
-        mmap(NULL, sizeof *schedule, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+        mmap(nullptr, sizeof *schedule, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     CHECK(schedule != MAP_FAILED);
     schedule->seed = first;
     if (passes(schedule, count)) {

@@ -22,8 +22,8 @@ void program_init(struct program *program, struct history *history, struct servi
     threads_init(history);
     const struct tenure_options client = {.socket = "never-connected.sock", .owner = OUR_OWNER};
     const struct tenure_keeper_options keeper = {.on_event = on_event, .ctx = program};
-    CHECK(client_create_with(io_system(), &client, &program->client, NULL) == TENURE_ERROR_NONE);
-    CHECK(tenure_keeper_create(program->client, &keeper, &program->keeper, NULL) ==
+    CHECK(client_create_with(io_system(), &client, &program->client, nullptr) == TENURE_ERROR_NONE);
+    CHECK(tenure_keeper_create(program->client, &keeper, &program->keeper, nullptr) ==
           TENURE_ERROR_NONE);
     program->promises =
         (struct promises){.history = history, .service = service, .keeper = program->keeper};
@@ -61,13 +61,13 @@ static void acquire(struct caller *caller)
     ask.call.adopt = !takes && history_draw(history, 4) == 0;
     ask.call.grace_ms = ask.call.adopt ? SHORT_TTL_MS : 0;
     if (history_draw(history, 8) == 0 &&
-        tenure_keeper_reusable(program->keeper, NULL, caller->items[0].key)) {
+        tenure_keeper_reusable(program->keeper, nullptr, caller->items[0].key)) {
         promises_on_reusable(&program->promises, caller->keys[0]);
     }
-    struct tenure_reply *reply = NULL;
+    struct tenure_reply *reply = nullptr;
     (void)(takes ? tenure_keeper_take_permits : tenure_keeper_claim_permits)(program->keeper, &ask,
-                                                                             &reply, NULL);
-    for (size_t i = 0; reply != NULL && i < reply->outcome_count; i++) {
+                                                                             &reply, nullptr);
+    for (size_t i = 0; reply != nullptr && i < reply->outcome_count; i++) {
         if (reply->outcomes[i].kind == TENURE_OUTCOME_GRANTED) {
             promises_on_grant(&program->promises, caller->keys[i], reply->outcomes[i].token,
                               ask.call.ttl_ms);
@@ -83,10 +83,11 @@ static void release(struct caller *caller)
     for (size_t i = 0; i < caller->call.item_count; i++) {
         promises_on_release(promises, &records[i], &caller->items[i]);
     }
-    struct tenure_reply *reply = NULL;
-    (void)tenure_keeper_release(caller->program->keeper, &caller->call, &reply, NULL);
+    struct tenure_reply *reply = nullptr;
+    (void)tenure_keeper_release(caller->program->keeper, &caller->call, &reply, nullptr);
     for (size_t i = 0; i < caller->call.item_count; i++) {
-        promises_on_released(promises, &records[i], reply != NULL ? &reply->outcomes[i] : NULL);
+        promises_on_released(promises, &records[i],
+                             reply != nullptr ? &reply->outcomes[i] : nullptr);
     }
     tenure_reply_free(reply);
 }
@@ -127,7 +128,7 @@ static void work_under(struct program *program, struct tenure_teardown *teardown
         threads_yield();
     } while (history_draw(program->history, 3) != 0);
     promises_on_marker_end(&record);
-    (void)tenure_teardown_end(teardown, TEARDOWN_DEADLINE_MS, NULL);
+    (void)tenure_teardown_end(teardown, TEARDOWN_DEADLINE_MS, nullptr);
 }
 
 static void tear_down(struct caller *caller)
@@ -135,18 +136,18 @@ static void tear_down(struct caller *caller)
     struct program *program = caller->program;
     struct knowledge *known = &program->promises.keys[caller->keys[0]];
     struct tenure_reservation *reservation = tenure_keeper_reserve(
-        program->keeper, NULL, caller->items[0].key, on_idle_check, program->history);
-    if (reservation == NULL) {
+        program->keeper, nullptr, caller->items[0].key, on_idle_check, program->history);
+    if (reservation == nullptr) {
         return;
     }
     known->is_reserved = true;
     const struct tenure_call call = {.ttl_ms = draw_ttl_ms(program->history),
                                      .deadline_ms = TEARDOWN_DEADLINE_MS,
                                      .cancel_fd = caller->call.cancel_fd};
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
-    (void)tenure_reservation_promote(&reservation, &call, &teardown, &reply, NULL);
-    if (teardown != NULL) {
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
+    (void)tenure_reservation_promote(&reservation, &call, &teardown, &reply, nullptr);
+    if (teardown != nullptr) {
         promises_on_let_go(&program->promises, caller->keys[0]);
         work_under(program, teardown, &reply->outcomes[0]);
     }
@@ -165,8 +166,8 @@ static void claim_plainly(struct caller *caller)
     }
     caller->call.item_count = 1;
     caller->call.ttl_ms = draw_ttl_ms(history);
-    struct tenure_reply *reply = NULL;
-    (void)tenure_claim(caller->program->client, &caller->call, &reply, NULL);
+    struct tenure_reply *reply = nullptr;
+    (void)tenure_claim(caller->program->client, &caller->call, &reply, nullptr);
     tenure_reply_free(reply);
 }
 
@@ -177,10 +178,10 @@ static void tear_down_plainly(struct caller *caller)
     caller->call.ttl_ms = draw_ttl_ms(program->history);
     caller->call.deadline_ms = TEARDOWN_DEADLINE_MS;
     caller->call.wait_ms = history_draw(program->history, 2) == 0 ? TEARDOWN_DEADLINE_MS : 0;
-    struct tenure_teardown *teardown = NULL;
-    struct tenure_reply *reply = NULL;
-    (void)tenure_teardown_begin(program->client, &caller->call, &teardown, &reply, NULL);
-    if (teardown != NULL) {
+    struct tenure_teardown *teardown = nullptr;
+    struct tenure_reply *reply = nullptr;
+    (void)tenure_teardown_begin(program->client, &caller->call, &teardown, &reply, nullptr);
+    if (teardown != nullptr) {
         work_under(program, teardown, &reply->outcomes[0]);
     }
     tenure_reply_free(reply);
@@ -199,7 +200,7 @@ static void *run_caller(void *ctx)
     struct caller *caller = ctx;
     tasks[caller->task](caller);
     caller->task = TASK_NONE;
-    return NULL;
+    return nullptr;
 }
 
 /* Prepares a call of `count` keys, beginning with `key`. */
@@ -239,7 +240,7 @@ void program_start(struct program *program, enum task task)
 
 uint64_t program_believed_ms(const struct program *program, unsigned key)
 {
-    uint64_t until_ns = tenure_keeper_until_ns(program->keeper, NULL, key_name(key));
+    uint64_t until_ns = tenure_keeper_until_ns(program->keeper, nullptr, key_name(key));
     return sub_or_zero_u64(ns_to_ms_floor(until_ns), program->history->now_ms);
 }
 
@@ -256,7 +257,7 @@ void program_drain(struct program *program)
     history->failure_per_mille = 0;
     for (unsigned steps = 0; step_any(); steps++) {
         history_require(history, steps < DRAIN_STEPS_MAX, 0, "the keeper never rests");
-        if (program->keeper != NULL) {
+        if (program->keeper != nullptr) {
             promises_check(&program->promises);
         }
     }
@@ -267,11 +268,11 @@ static void *destroy_keeper(void *ctx)
 {
     struct program *program = ctx;
     struct tenure_keeper *keeper = program->keeper;
-    program->keeper = NULL;
+    program->keeper = nullptr;
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(program->client);
-    program->client = NULL;
-    return NULL;
+    program->client = nullptr;
+    return nullptr;
 }
 
 void program_deinit(struct program *program)
@@ -283,5 +284,5 @@ void program_deinit(struct program *program)
     promises_check_released(&program->promises);
     threads_run(destroy_keeper, program);
     program_drain(program);
-    history_require(program->history, program->client == NULL, 0, "the keeper does not stop");
+    history_require(program->history, program->client == nullptr, 0, "the keeper does not stop");
 }

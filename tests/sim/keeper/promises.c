@@ -17,13 +17,13 @@ static const struct lease_set_entry *entry_of(const struct promises *promises, u
 
 static bool holds(const struct promises *promises, unsigned key)
 {
-    return tenure_keeper_holds(promises->keeper, NULL, key_name(key));
+    return tenure_keeper_holds(promises->keeper, nullptr, key_name(key));
 }
 
 uint64_t promises_token(const struct promises *promises, unsigned key)
 {
     const struct lease_set_entry *entry = entry_of(promises, key);
-    return entry != NULL ? entry->lease.token : 0;
+    return entry != nullptr ? entry->lease.token : 0;
 }
 
 /* --- releases --------------------------------------------------------------------------------- */
@@ -35,7 +35,7 @@ void promises_on_let_go(struct promises *promises, unsigned key)
     known->is_wanted = false;
     known->is_relied_on = false;
     known->is_owed = false;
-    known->released_token = max_u64(known->token, entry != NULL ? entry->token : 0);
+    known->released_token = max_u64(known->token, entry != nullptr ? entry->token : 0);
 }
 
 static void aim_release(const struct promises *promises, struct release_record *record)
@@ -70,7 +70,7 @@ void promises_on_released(struct promises *promises, struct release_record *reco
 {
     list_remove(&record->link);
     /* STALE tells a caller that has named a token that the key's lease is another. */
-    bool is_stale = outcome != NULL && outcome->kind == TENURE_OUTCOME_STALE;
+    bool is_stale = outcome != nullptr && outcome->kind == TENURE_OUTCOME_STALE;
     unsigned key = record->key;
     REQUIRE(!is_stale || record->item->has_if_token, "a release without a token is STALE");
     if (record->lets_go && !is_stale) {
@@ -178,7 +178,7 @@ void promises_on_marker_end(struct marker_record *record)
 
 static bool is_text(const void *bytes, size_t len, const char *text)
 {
-    return bytes != NULL && slice_equal(slice_from(bytes, len), slice_text(text));
+    return bytes != nullptr && slice_equal(slice_from(bytes, len), slice_text(text));
 }
 
 void promises_on_renewal(struct promises *promises, const struct pipeline_call *call,
@@ -226,7 +226,7 @@ void promises_on_renewed(struct promises *promises, const struct write *write)
     known->retry_ms = promises->history->now_ms + ttl_ms / RETRY_PARTS;
     /* Our own acquire may have drawn the newer token. Until that is known, a repeat is futile. */
     const struct lease_set_entry *entry = entry_of(promises, key);
-    if (kind == OUTCOME_KIND_STALE && entry != NULL && entry->acquires > 0 &&
+    if (kind == OUTCOME_KIND_STALE && entry != nullptr && entry->acquires > 0 &&
         write->answer.outcome.holder.token > entry->token) {
         known->renewal_ms = max_u64(known->renewal_ms, known->retry_ms);
     }
@@ -266,11 +266,11 @@ static void check_key(struct promises *promises, unsigned key, bool all_sleep)
     struct knowledge *known = &promises->keys[key];
     uint64_t now_ms = promises->history->now_ms;
     const struct lease_set_entry *entry = entry_of(promises, key);
-    uint64_t until_ns = tenure_keeper_until_ns(promises->keeper, NULL, key_name(key));
+    uint64_t until_ns = tenure_keeper_until_ns(promises->keeper, nullptr, key_name(key));
     bool notifier_sleeps = threads_sleep(THREAD_KIND_NOTIFIER);
     known->was_held = until_ns != 0;
     if (!known->was_held) {
-        bool is_leaving = (entry != NULL && entry->closed) || is_releasing(promises, key, false);
+        bool is_leaving = (entry != nullptr && entry->closed) || is_releasing(promises, key, false);
         known->is_owed |= known->is_relied_on && !is_leaving;
         known->has_lapsed = false;
         REQUIRE(!known->is_relied_on || is_leaving || !notifier_sleeps, "a loss is not reported");
@@ -359,7 +359,8 @@ void promises_check_released(const struct promises *promises)
 {
     for (unsigned key = 0; key < promises->history->key_count; key++) {
         uint64_t end_ms = 0;
-        REQUIRE(entry_of(promises, key) == NULL && !service_grants(promises->service, key, &end_ms),
+        REQUIRE(entry_of(promises, key) == nullptr &&
+                    !service_grants(promises->service, key, &end_ms),
                 "a lease stays after its release");
     }
 }

@@ -41,26 +41,26 @@ static unsigned broadcast_count;
 
 static void arrive(void *saved)
 {
-    if (__sanitizer_finish_switch_fiber != NULL) {
+    if (__sanitizer_finish_switch_fiber != nullptr) {
         bool has_left_scheduler = running != &scheduler;
-        __sanitizer_finish_switch_fiber(saved, has_left_scheduler ? &scheduler.stack : NULL,
-                                        has_left_scheduler ? &scheduler.stack_len : NULL);
+        __sanitizer_finish_switch_fiber(saved, has_left_scheduler ? &scheduler.stack : nullptr,
+                                        has_left_scheduler ? &scheduler.stack_len : nullptr);
     }
 }
 
 /* `start` is NULL unless the thread runs for the first time. */
 static void switch_to(struct thread *thread, const ucontext_t *start)
 {
-    void *saved = NULL;
+    void *saved = nullptr;
     if (_setjmp(running->place) != 0) {
         arrive(saved);
         return;
     }
     running = thread;
-    if (__sanitizer_start_switch_fiber != NULL) {
+    if (__sanitizer_start_switch_fiber != nullptr) {
         __sanitizer_start_switch_fiber(&saved, thread->stack, thread->stack_len);
     }
-    if (start != NULL) {
+    if (start != nullptr) {
         (void)setcontext(start);
     }
     _longjmp(thread->place, 1);
@@ -68,11 +68,11 @@ static void switch_to(struct thread *thread, const ucontext_t *start)
 
 static void run_forever(void)
 {
-    arrive(NULL);
+    arrive(nullptr);
     for (;;) {
-        switch_to(&scheduler, NULL);
+        switch_to(&scheduler, nullptr);
         (void)running->run(running->ctx);
-        running->run = NULL;
+        running->run = nullptr;
     }
 }
 
@@ -94,8 +94,8 @@ void threads_init(struct history *played)
     history = played;
     running = &scheduler;
     for (unsigned i = 0; i < THREADS_MAX; i++) {
-        CHECK(threads[i].run == NULL);
-        if (threads[i].stack == NULL) {
+        CHECK(threads[i].run == nullptr);
+        if (threads[i].stack == nullptr) {
             create_stack(i);
         }
     }
@@ -106,13 +106,14 @@ void threads_run(void *(*run)(void *ctx), void *ctx)
     pthread_t idx = 0;
     CHECK(sleeper_thread(&idx, run, ctx));
     threads[idx].is_joinable = false;
-    switch_to(&threads[idx], NULL);
+    switch_to(&threads[idx], nullptr);
 }
 
 static bool can_run(const struct thread *thread)
 {
-    return thread->run != NULL && (thread->until_ns <= history_now_ns(history) ||
-                                   (thread->is_ready != NULL && thread->is_ready(thread->awaited)));
+    return thread->run != nullptr &&
+           (thread->until_ns <= history_now_ns(history) ||
+            (thread->is_ready != nullptr && thread->is_ready(thread->awaited)));
 }
 
 /* Stores the threads of this kind that can run, and returns their number. */
@@ -134,7 +135,7 @@ bool threads_step(enum thread_kind kind)
     struct thread *ready[THREADS_MAX];
     unsigned count = find_ready(kind, ready);
     if (count > 0) {
-        switch_to(ready[history_draw(history, count)], NULL);
+        switch_to(ready[history_draw(history, count)], nullptr);
     }
     return count > 0;
 }
@@ -168,7 +169,7 @@ bool threads_await_change(void)
 bool threads_pause(const void *self)
 {
     const struct thread *thread = self;
-    return thread->is_ready == NULL && thread->until_ns > tenure_now_ns();
+    return thread->is_ready == nullptr && thread->until_ns > tenure_now_ns();
 }
 
 void threads_wait(bool (*is_ready)(const void *ctx), const void *ctx, uint64_t until_ns)
@@ -177,8 +178,8 @@ void threads_wait(bool (*is_ready)(const void *ctx), const void *ctx, uint64_t u
     running->is_ready = is_ready;
     running->awaited = ctx;
     running->until_ns = until_ns;
-    switch_to(&scheduler, NULL);
-    running->is_ready = NULL;
+    switch_to(&scheduler, nullptr);
+    running->is_ready = nullptr;
 }
 
 /* --- the clock -------------------------------------------------------------------------------- */
@@ -205,7 +206,7 @@ static enum io_event await_time(void *ctx, int conn, int cancel_fd, uint64_t unt
         return IO_EVENT_CANCELLED;
     }
     if (until_ns > tenure_now_ns()) {
-        threads_wait(NULL, NULL, until_ns);
+        threads_wait(nullptr, nullptr, until_ns);
     }
     return IO_EVENT_TIME;
 }
@@ -255,7 +256,7 @@ void sleeper_wake(struct sleeper *sleeper)
 bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx)
 {
     unsigned idx = 0;
-    while (threads[idx].run != NULL || threads[idx].is_joinable) {
+    while (threads[idx].run != nullptr || threads[idx].is_joinable) {
         CHECK(++idx < THREADS_MAX);
     }
     threads[idx].run = run;
@@ -270,7 +271,7 @@ bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx)
 
 static bool has_ended(const void *thread)
 {
-    return ((const struct thread *)thread)->run == NULL;
+    return ((const struct thread *)thread)->run == nullptr;
 }
 
 int pthread_join(pthread_t th, void **thread_return)

@@ -45,7 +45,7 @@ bool threads_is_woken(const void *sleeper);
 /* The calling thread lets the others run, and goes on at its next step. */
 static inline void threads_yield(void)
 {
-    threads_wait(NULL, NULL, 0);
+    threads_wait(nullptr, nullptr, 0);
 }
 
 #endif

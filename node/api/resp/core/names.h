@@ -23,7 +23,7 @@ struct slice resp_value_owner(struct slice value, uint8_t room[OWNER_LEN_MAX]);
  * metadata if a native client acquired it before the namespace was reserved for Redis. */
 static inline struct slice resp_lease_value(const struct lease_view *lease)
 {
-    return lease->meta.base != NULL ? lease->meta : lease->owner;
+    return lease->meta.base != nullptr ? lease->meta : lease->owner;
 }
 
 #endif

@@ -51,7 +51,7 @@ struct slice script_cache_find(struct script_cache *cache, const char digest[RES
 void script_cache_add(struct script_cache *cache, const char digest[RESP_DIGEST_LEN],
                       struct slice text, bool loaded)
 {
-    if (script_cache_find(cache, digest).base != NULL) {
+    if (script_cache_find(cache, digest).base != nullptr) {
         cache->scripts[cache->count - 1]->loaded |= loaded;
         return;
     }

@@ -210,10 +210,10 @@ static bool read_options(const struct run *run, bool is_set, struct options *opt
             options->compared = condition >= CONDITION_EQUAL ? run->args[++i] : word;
         } else if (is_set && resp_is(word, "get")) {
             options->get = true;
-        } else if (resp_is(word, is_set ? "keepttl" : "persist") && options->time == NULL) {
+        } else if (resp_is(word, is_set ? "keepttl" : "persist") && options->time == nullptr) {
             options->keeps = true;
         } else if (form >= 0 && has_next && !options->keeps &&
-                   (options->time == NULL || options->time_form == form)) {
+                   (options->time == nullptr || options->time_form == form)) {
             options->time = &run->args[++i];
             options->time_form = form;
         } else {
@@ -226,7 +226,8 @@ static bool read_options(const struct run *run, bool is_set, struct options *opt
 static void set_with(const struct run *run, struct slice value, const struct options *options)
 {
     int64_t ttl_ms = 0;
-    if (options->time != NULL && !read_time(run, *options->time, options->time_form, 1, &ttl_ms)) {
+    if (options->time != nullptr &&
+        !read_time(run, *options->time, options->time_form, 1, &ttl_ms)) {
         return;
     }
     bool sets = holds(run->key, options->condition, options->compared);
@@ -240,7 +241,7 @@ static void set_with(const struct run *run, struct slice value, const struct opt
     if (sets) {
         (options->keeps ? store : overwrite)(run->key, value);
     }
-    if (sets && options->time != NULL) {
+    if (sets && options->time != nullptr) {
         expire(run->key, ttl_ms);
     }
 }
@@ -296,14 +297,14 @@ static void run_getex(const struct run *run)
     struct options options = {0};
     int64_t ttl_ms = 0;
     if (!read_options(run, false, &options) ||
-        (run->key->exists && options.time != NULL &&
+        (run->key->exists && options.time != nullptr &&
          !read_time(run, *options.time, options.time_form, 1, &ttl_ms))) {
         return;
     }
     put_value(run);
     if (options.keeps) {
         (void)persist(run->key);
-    } else if (options.time != NULL && run->key->exists) {
+    } else if (options.time != nullptr && run->key->exists) {
         expire(run->key, ttl_ms);
     }
 }
@@ -517,7 +518,7 @@ const struct string_command *string_command_find(struct slice name)
             return &commands[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const char *string_command_name(const struct string_command *spec)

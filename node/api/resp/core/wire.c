@@ -270,10 +270,10 @@ static bool skip_reply_head(struct parse_cursor *cursor, bool resp3, size_t *out
     }
     struct slice rest = slice_from(cursor->bytes.base + cursor->at, cursor->bytes.len - cursor->at);
     uint8_t type = rest.base[0];
-    if (type == '\0' || strchr(resp3 ? "+-:$*_#,(=%~" : "+-:$*", type) == NULL) {
+    if (type == '\0' || strchr(resp3 ? "+-:$*_#,(=%~" : "+-:$*", type) == nullptr) {
         return false;
     }
-    if (strchr("+-:_#,(", type) != NULL || slice_starts_with(rest, slice_text("$-1\r"))) {
+    if (strchr("+-:_#,(", type) != nullptr || slice_starts_with(rest, slice_text("$-1\r"))) {
         while (cursor->at < cursor->bytes.len && cursor->bytes.base[cursor->at] != '\r' &&
                cursor->bytes.base[cursor->at] != '\n') {
             cursor->at++;

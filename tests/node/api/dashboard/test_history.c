@@ -117,7 +117,7 @@ UNIT(test_history__keeps_the_longest_names_for_the_span)
                                   .key = slice_from(bytes + 1, KEY_LEN_MAX),
                                   .owner = slice_from(bytes + 2, OWNER_LEN_MAX),
                                   .previous_owner = slice_from(bytes + 3, OWNER_LEN_MAX)};
-    struct history *history = history_create(&(struct history_source){on_read, NULL}, at(0));
+    struct history *history = history_create(&(struct history_source){on_read, nullptr}, at(0));
     add(history, change, 10);
     struct seen seen = visit(history, 10 + HISTORY_SPAN_MS);
     assert_int_equal(seen.change_count, 1);

@@ -117,7 +117,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
 
 static void on_closed(void *ctx)
 {
-    ((struct bed *)ctx)->http = NULL;
+    ((struct bed *)ctx)->http = nullptr;
 }
 
 static void run_for(struct bed *bed, uint64_t ms)
@@ -134,7 +134,7 @@ static void turn(struct bed *bed)
 static int set_up(void **state)
 {
     struct bed *bed = calloc(1, sizeof *bed);
-    CHECK(bed != NULL && loop_create(&bed->loop) == STATUS_OK);
+    CHECK(bed != nullptr && loop_create(&bed->loop) == STATUS_OK);
     bed->timer = loop_timer_create(bed->loop, on_timer, bed);
     loop_add_turn_end(bed->loop, on_turn_end, bed);
     *state = bed;
@@ -144,9 +144,9 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     struct bed *bed = *state;
-    if (bed->http != NULL) {
+    if (bed->http != nullptr) {
         http_close(bed->http, on_closed, bed);
-        UNTIL(bed, bed->http == NULL)
+        UNTIL(bed, bed->http == nullptr)
     }
     for (unsigned i = 0; i < bed->client_count; i++) {
         (void)close(bed->clients[i].fd);
@@ -162,7 +162,8 @@ static struct bed *serve(void **state, uint32_t request_ms)
 {
     struct bed *bed = *state;
     char why[HTTP_WHY_LEN];
-    struct http_config config = {"127.0.0.1:0", "", "", CONNECTIONS, request_ms, false, true, NULL};
+    struct http_config config = {"127.0.0.1:0", "",    "",   CONNECTIONS,
+                                 request_ms,    false, true, nullptr};
     assert_int_equal(http_open(bed->loop, &config, why, &bed->http), STATUS_OK);
     const struct http_route routes[] = {
         {"/echo", true, on_echo, bed},   {"/guarded", false, on_echo, bed},
@@ -216,7 +217,7 @@ static bool has(struct client *client, const char *text)
                        sizeof client->text - 1 - client->len, MSG_DONTWAIT);
     client->len += len > 0 ? (size_t)len : 0;
     client->is_closed = client->is_closed || len == 0 || (len < 0 && errno != EAGAIN);
-    return strstr(client->text, text) != NULL;
+    return strstr(client->text, text) != nullptr;
 }
 
 static bool is_closed(struct client *client)
@@ -281,7 +282,7 @@ UNIT_WITH(test_http__a_deferred_reply_is_sent, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *client = ask(bed, GET("/later"));
-    UNTIL(bed, bed->kept != NULL)
+    UNTIL(bed, bed->kept != nullptr)
     http_reply_text(bed->kept, 200, "at last");
     UNTIL(bed, has(client, "at last\n"))
     hang_up(client);
@@ -325,7 +326,7 @@ UNIT_WITH(test_http__a_held_call_and_its_connection_do_not_expire, set_up, tear_
     struct bed *bed = serve(state, 4 * SHORT_MS);
     http_add_route(bed->http, &(struct http_route){"/held", true, on_held, bed});
     struct client *caller = ask(bed, GET("/held"));
-    UNTIL(bed, bed->kept != NULL)
+    UNTIL(bed, bed->kept != nullptr)
     struct client *stranger = ask(bed, "GET /");
     UNTIL(bed, is_closed(stranger))
     http_reply_text(bed->kept, 200, "at last");
@@ -345,9 +346,9 @@ UNIT_WITH(test_http__held_requests_leave_room_for_a_probe, set_up, tear_down)
     struct bed *bed = serve(state, LONG_MS);
     http_add_route(bed->http, &(struct http_route){"/held", true, on_held, bed});
     for (unsigned i = 0; i < CONNECTIONS * 7 / 8; i++) {
-        bed->kept = NULL;
+        bed->kept = nullptr;
         (void)ask(bed, GET("/held"));
-        UNTIL(bed, bed->kept != NULL)
+        UNTIL(bed, bed->kept != nullptr)
     }
     for (unsigned i = 0; i < CONNECTIONS; i++) {
         (void)expect(bed, GET("/held"), " 503 ");
@@ -461,7 +462,7 @@ UNIT_WITH(test_http__closing_takes_every_request_back_at_once, set_up, tear_down
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *later = ask(bed, GET("/later"));
-    UNTIL(bed, bed->kept != NULL)
+    UNTIL(bed, bed->kept != nullptr)
     (void)ask(bed, "GET /");
     (void)expect(bed, GET("/big"), " 200 ");
     struct client *stream = expect(bed, GET("/stream"), " 200 ");
@@ -470,7 +471,7 @@ UNIT_WITH(test_http__closing_takes_every_request_back_at_once, set_up, tear_down
     say(&bed->clients[1], "echo HTTP/1.1\r\nHost: a\r\n\r\n");
     http_close(bed->http, on_closed, bed);
     assert_int_equal(bed->gone, 3);
-    UNTIL(bed, bed->http == NULL && is_closed(later) && is_closed(stream))
+    UNTIL(bed, bed->http == nullptr && is_closed(later) && is_closed(stream))
     assert_int_equal(bed->gone, 3);
 }
 

@@ -14,8 +14,8 @@ static void expect_on_page(struct fields *fields, const char *const *wanted)
     buf_init(&page, HTTP_BODY_LEN_MAX);
     metrics_format(fields, &page);
     buf_append_u8(&page, 0);
-    for (; *wanted != NULL; wanted++) {
-        if (strstr((const char *)page.base, *wanted) == NULL) {
+    for (; *wanted != nullptr; wanted++) {
+        if (strstr((const char *)page.base, *wanted) == nullptr) {
             fail_msg("%s is not in\n%s", *wanted, (const char *)page.base);
         }
     }
@@ -39,7 +39,7 @@ UNIT(test_metrics__the_name_tells_type_and_unit)
             "# TYPE tenure_lag_seconds gauge\ntenure_lag_seconds 10\n",
             "\ntenure_disk_write_last_seconds 0.00105\n",
             "\ntenure_disk_write_max_seconds 0\n",
-            NULL,
+            nullptr,
         });
 }
 
@@ -52,7 +52,7 @@ UNIT(test_metrics__leases_are_one_family_by_state)
     const char *family = "# TYPE tenure_leases gauge\n"
                          "tenure_leases{state=\"own\"} 7\n"
                          "tenure_leases{state=\"del\"} 2\n";
-    expect_on_page(&fields, (const char *[]){family, NULL});
+    expect_on_page(&fields, (const char *[]){family, nullptr});
 }
 
 UNIT(test_metrics__buckets_are_cumulative_and_include_their_bound)
@@ -70,6 +70,6 @@ UNIT(test_metrics__buckets_are_cumulative_and_include_their_bound)
                                 "\nh_bucket{le=\"0.00025\"} 3\n",
                                 "\nh_bucket{le=\"5\"} 3\nh_bucket{le=\"10\"} 4\n",
                                 "\nh_bucket{le=\"+Inf\"} 5\nh_sum 20.000200002\nh_count 5\n",
-                                NULL,
+                                nullptr,
                             });
 }

@@ -19,11 +19,11 @@ UNIT(test_resp_wire__a_command_is_whole_with_its_last_byte)
     } rows[] = {
         {"*2\r\n$3\r\nGET\r\n$12\r\n*1\r\n$1\r\nk\r\n'\r\n", 2, "*1\r\n$1\r\nk\r\n'"},
         {"*1\r\n$0\r\n\r\n", 1, ""},
-        {"*0\r\n", 0, NULL},
-        {"*-1\r\n", 0, NULL},
+        {"*0\r\n", 0, nullptr},
+        {"*-1\r\n", 0, nullptr},
         {"PING\r\n", 1, "PING"},
         {" get \t k\n", 2, "k"},
-        {"\r\n", 0, NULL},
+        {"\r\n", 0, nullptr},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         char bytes[64];

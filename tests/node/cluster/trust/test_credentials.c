@@ -73,7 +73,7 @@ UNIT(test_credentials__an_authority_is_tried_before_it_counts)
         enum status status;
         const char *why;
     } cases[] = {
-        {NID_subject_key_identifier, NULL, STATUS_OK, ""},
+        {NID_subject_key_identifier, nullptr, STATUS_OK, ""},
         {NID_ext_key_usage, "serverAuth,clientAuth", STATUS_OK, ""},
         {NID_ext_key_usage, "serverAuth", STATUS_INVALID, "serverAuth and clientAuth"},
         {NID_ext_key_usage, "codeSigning", STATUS_INVALID, "purpose"},
@@ -253,7 +253,7 @@ static bool believes(const struct credentials *judge, const struct credentials *
     memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
     struct tls *tls = tls_create(&options, &why);
     tls_destroy(tls);
-    return tls != NULL;
+    return tls != nullptr;
 }
 
 static void renew_at(struct credentials *member, uint64_t now_s)

@@ -58,7 +58,7 @@ static void on_exchange(void *ctx, uint64_t member_id)
     struct node *other = &node->bed->nodes[member_id - 1];
     struct buf table;
     buf_init(&table, PACKET_TABLE_LEN_MAX);
-    if (other->gossip != NULL) {
+    if (other->gossip != nullptr) {
         gossip_write_table(node->gossip, &table);
         gossip_read_table(other->gossip, (uint64_t)(node - node->bed->nodes) + 1,
                           buf_slice(&table));
@@ -103,7 +103,7 @@ static void stop(struct bed *bed, unsigned number)
     struct node *node = &bed->nodes[number];
     node->closed = false;
     gossip_close(node->gossip, on_closed, &node->closed);
-    node->gossip = NULL;
+    node->gossip = nullptr;
     assert_true(drive(bed->loop, drive_flag, &node->closed));
 }
 
@@ -129,7 +129,7 @@ static void bed_open(struct bed *bed)
 static void bed_close(struct bed *bed)
 {
     for (unsigned i = 0; i < NODES; i++) {
-        if (bed->nodes[i].gossip != NULL) {
+        if (bed->nodes[i].gossip != nullptr) {
             stop(bed, i);
         }
     }
@@ -142,7 +142,7 @@ static bool agreed(void *ctx)
 {
     const struct bed *bed = ctx;
     for (unsigned i = 0; i < NODES; i++) {
-        if (bed->nodes[i].gossip == NULL) {
+        if (bed->nodes[i].gossip == nullptr) {
             continue;
         }
         const struct swim *swim = gossip_swim(bed->nodes[i].gossip);
@@ -153,7 +153,7 @@ static bool agreed(void *ctx)
         }
         const struct swim_member *second = swim_find(swim, 2);
         if (alive != bed->expected || swim_count(swim) != NODES ||
-            (bed->address != NULL && strcmp(second->about.address, bed->address) != 0)) {
+            (bed->address != nullptr && strcmp(second->about.address, bed->address) != 0)) {
             return false;
         }
     }
@@ -260,7 +260,7 @@ UNIT(test_gossip__an_address_that_is_taken_or_none_is_refused)
     struct bed bed;
     bed_open(&bed);
     struct gossip_callbacks callbacks = {&bed, on_changed, on_exchange};
-    struct gossip *gossip = NULL;
+    struct gossip *gossip = nullptr;
     char why[GOSSIP_WHY_LEN];
     assert_int_equal(gossip_open(bed.loop, bed.nodes[0].address, &callbacks, why, &gossip),
                      STATUS_IN_USE);

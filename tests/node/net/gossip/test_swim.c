@@ -314,7 +314,7 @@ static void show_in_table(struct swim *swim, uint64_t from_id, const char *name,
                             .about = {.address = "10.0.0.2:7420"}};
     struct buf table;
     buf_init(&table, PACKET_TABLE_LEN_MAX);
-    if (name != NULL) {
+    if (name != nullptr) {
         (void)snprintf(rumour.about.name, sizeof rumour.about.name, "%s", name);
         assert_true(packet_write_rumour(&rumour, &table));
     }
@@ -337,7 +337,7 @@ UNIT(test_swim__a_sidecar_leaves_a_member_to_those_that_list_it)
     show_in_table(swim, world_id(2), "one", 10 * SECOND);
     assert_int_equal(run_unanswered(swim, 10, 40)->state, MEMBER_STATE_ALIVE);
     assert_false(swim_find(swim, world_id(0))->about.isolated);
-    show_in_table(swim, world_id(2), NULL, 40 * SECOND);
+    show_in_table(swim, world_id(2), nullptr, 40 * SECOND);
     assert_int_equal(run_unanswered(swim, 40, 60)->state, MEMBER_STATE_DEAD);
     swim_destroy(swim);
 }
@@ -697,7 +697,7 @@ UNIT(test_swim__bad_packets_change_nothing)
     struct swim_stats before;
     swim_stats(swim, &before);
     swim_receive(swim, world_id(1), slice_text("nonsense"), world.now_ns);
-    swim_receive(swim, world_id(1), slice_from(NULL, 0), world.now_ns);
+    swim_receive(swim, world_id(1), slice_from(nullptr, 0), world.now_ns);
     swim_read_table(swim, world_id(1), slice_text("nonsense"), world.now_ns);
     struct swim_stats after;
     swim_stats(swim, &after);

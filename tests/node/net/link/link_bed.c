@@ -21,8 +21,8 @@ const struct cluster_identity bed_foreign = {
 
 static void set_self(struct bed_node *node, const struct cluster_identity *identity)
 {
-    struct link_self self = {.node_id = identity != NULL ? node->id : 0};
-    if (identity != NULL) {
+    struct link_self self = {.node_id = identity != nullptr ? node->id : 0};
+    if (identity != nullptr) {
         self.identity = *identity;
     }
     (void)snprintf(self.address, sizeof self.address, "%s", links_address(node->links));
@@ -34,7 +34,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     (void)now_ns;
     struct link_bed *bed = ctx;
     for (unsigned i = 0; i < BED_NODES; i++) {
-        if (bed->nodes[i].links != NULL) {
+        if (bed->nodes[i].links != nullptr) {
             links_flush(bed->nodes[i].links);
         }
     }
@@ -191,7 +191,7 @@ struct tls *bed_tls(const struct papers *authority, uint64_t id, uint64_t made_s
     memcpy(options.cluster_id, bed_identity.id, CLUSTER_ID_LEN);
     struct certificate_why why;
     struct tls *tls = tls_create(&options, &why);
-    CHECK(tls != NULL);
+    CHECK(tls != nullptr);
     people_free(&papers);
     return tls;
 }
@@ -199,7 +199,7 @@ struct tls *bed_tls(const struct papers *authority, uint64_t id, uint64_t made_s
 void bed_close(struct link_bed *bed)
 {
     for (unsigned i = 0; i < BED_NODES; i++) {
-        if (bed->nodes[i].links != NULL) {
+        if (bed->nodes[i].links != nullptr) {
             bed_stop(&bed->nodes[i]);
         }
     }
@@ -214,7 +214,7 @@ void bed_close(struct link_bed *bed)
 int bed_set_up(void **state)
 {
     struct link_bed *bed = calloc(1, sizeof *bed);
-    CHECK(bed != NULL);
+    CHECK(bed != nullptr);
     bed_open(bed);
     *state = bed;
     return 0;
@@ -223,7 +223,7 @@ int bed_set_up(void **state)
 int bed_set_up_sealed(void **state)
 {
     struct link_bed *bed = calloc(1, sizeof *bed);
-    CHECK(bed != NULL);
+    CHECK(bed != nullptr);
     bed_open_sealed(bed);
     *state = bed;
     return 0;
@@ -271,7 +271,7 @@ struct bed_node *bed_start(struct link_bed *bed, unsigned idx, uint64_t id,
 void bed_stop(struct bed_node *node)
 {
     struct links *links = node->links;
-    node->links = NULL;
+    node->links = nullptr;
     links_close(links, on_closed, node);
     CHECK(drive(node->bed->loop, drive_flag, &node->closed));
 }
@@ -323,7 +323,7 @@ bool bed_send(struct bed_node *from, const struct bed_node *to, bool bulk, uint6
               size_t len)
 {
     uint8_t *bytes = calloc(1, len);
-    CHECK(bytes != NULL && len >= sizeof sequence);
+    CHECK(bytes != nullptr && len >= sizeof sequence);
     memcpy(bytes, &sequence, sizeof sequence);
     struct transport transport = links_transport(from->links);
     bool sent =

@@ -40,7 +40,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
 {
     struct end *end = ctx;
     assert_false(end->ended);
-    if (end->by_hand != NULL) {
+    if (end->by_hand != nullptr) {
         struct buf plain;
         struct buf answer;
         buf_init(&plain, SIZE_MAX / 2);
@@ -104,7 +104,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     struct bench *bench = ctx;
     (void)now_ns;
     for (unsigned i = 0; i < 2; i++) {
-        if (bench->ends[i].channel != NULL && !bench->ends[i].closed) {
+        if (bench->ends[i].channel != nullptr && !bench->ends[i].closed) {
             channel_flush(bench->ends[i].channel);
         }
     }
@@ -114,7 +114,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
 static bool connected(void *ctx)
 {
     const struct bench *bench = ctx;
-    return bench->ends[1].channel != NULL;
+    return bench->ends[1].channel != nullptr;
 }
 
 /* Neither of the two is kept. NULL: in clear. */
@@ -150,7 +150,7 @@ static bool both_closed(void *ctx)
 
 static void bench_close(struct bench *bench)
 {
-    uv_close((uv_handle_t *)&bench->server, NULL);
+    uv_close((uv_handle_t *)&bench->server, nullptr);
     for (unsigned i = 0; i < 2; i++) {
         if (!bench->ends[i].closed) {
             channel_close(bench->ends[i].channel);
@@ -172,13 +172,13 @@ static struct tls *tls_of(const struct papers *authority, const struct papers *n
 {
     struct certificate_why why;
     struct tls_options options = {.ca_certs = buf_slice(&authority->certificate)};
-    if (node != NULL) {
+    if (node != nullptr) {
         options.key = buf_slice(&node->key);
         options.certificate = buf_slice(&node->certificate);
     }
     memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
     struct tls *tls = tls_create(&options, &why);
-    if (tls == NULL) {
+    if (tls == nullptr) {
         fail_msg("%s", why.text);
     }
     return tls;
@@ -238,7 +238,7 @@ static void talk(struct bench *bench)
 UNIT(test_channel__carries_both_ways_in_clear)
 {
     struct bench bench;
-    bench_open(&bench, NULL, NULL);
+    bench_open(&bench, nullptr, nullptr);
     talk(&bench);
     assert_int_equal(bench.ends[1].peer_id, 0);
     bench_close(&bench);
@@ -339,7 +339,7 @@ UNIT(test_channel__a_newcomer_without_a_certificate_has_no_id)
 {
     struct bench bench;
     struct papers authority = people_found(people_cluster);
-    bench_open(&bench, tls_of(&authority, NULL), member(&authority, 6));
+    bench_open(&bench, tls_of(&authority, nullptr), member(&authority, 6));
     say(&bench.ends[0], CHUNK_LEN, 3);
     assert_true(drive(bench.loop, listener_heard, &bench));
     expect_heard(&bench.ends[1], CHUNK_LEN, 3);
@@ -391,7 +391,7 @@ UNIT(test_channel__does_not_talk_in_clear_where_it_is_sealed)
 {
     struct bench bench;
     struct papers authority = people_found(people_cluster);
-    bench_open(&bench, NULL, member(&authority, 6));
+    bench_open(&bench, nullptr, member(&authority, 6));
     say(&bench.ends[0], CHUNK_LEN, 0);
     say(&bench.ends[1], CHUNK_LEN, 0);
     assert_true(drive(bench.loop, listener_ended, &bench));
@@ -419,7 +419,7 @@ UNIT(test_channel__gives_on_what_came_before_the_damage)
     struct tls_session *session = tls_session_create(five, true);
     struct buf bytes;
     buf_init(&bytes, SIZE_MAX / 2);
-    bench_open(&bench, NULL, member(&authority, 6));
+    bench_open(&bench, nullptr, member(&authority, 6));
     bench.ends[0].by_hand = session;
     tls_session_begin(session, &bytes);
     channel_send(bench.ends[0].channel, buf_slice(&bytes));

@@ -93,7 +93,7 @@ UNIT_WITH(test_link__a_node_without_a_cluster_meets_one_and_becomes_a_peer,
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
-    struct bed_node *joiner = bed_start(bed, 1, 7, NULL);
+    struct bed_node *joiner = bed_start(bed, 1, 7, nullptr);
     links_add_seed(joiner->links, links_address(a->links));
     assert_true(drive(bed->loop, has_met, joiner));
     assert_int_equal(joiner->met_id, 1);
@@ -113,8 +113,8 @@ UNIT_WITH(test_link__a_node_without_a_cluster_meets_one_and_becomes_a_peer,
 UNIT_WITH(test_link__two_nodes_without_a_cluster_make_none, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
-    struct bed_node *a = bed_start(bed, 0, 1, NULL);
-    struct bed_node *b = bed_start(bed, 1, 2, NULL);
+    struct bed_node *a = bed_start(bed, 0, 1, nullptr);
+    struct bed_node *b = bed_start(bed, 1, 2, nullptr);
     links_add_seed(a->links, links_address(b->links));
     assert_true(drive(bed->loop, bed_was_refused, a));
     assert_string_equal(a->why, "the peer belongs to no cluster yet");

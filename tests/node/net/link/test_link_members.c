@@ -190,7 +190,7 @@ UNIT_WITH(test_link__nobody_is_dialled_before_there_is_an_address_to_tell,
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
-    struct links *links = NULL;
+    struct links *links = nullptr;
     char why[256];
     struct link_callbacks callbacks = {0};
     struct link_config config = {.listen = "127.0.0.1:0", .moves = true, .timeouts = bed->timeouts};
@@ -294,7 +294,7 @@ UNIT_WITH(test_link__an_address_that_may_not_be_used_is_refused, bed_set_up, bed
         assert_int_equal(a->refused, 2);
         assert_null(links_peer_address(a->links, 5));
     }
-    struct links *links = NULL;
+    struct links *links = nullptr;
     char why[256];
     struct link_callbacks callbacks = {0};
     struct link_config config = {.listen = "0.0.0.0:0"};
@@ -336,7 +336,7 @@ static void come_from(struct link_bed *bed, const char *address)
     struct bed_node *b = bed_start(bed, 1, 2, &bed_identity);
     struct link_self self = {.node_id = 2, .identity = bed_identity};
     (void)snprintf(self.address, sizeof self.address, "%s",
-                   address == NULL ? links_address(b->links) : address);
+                   address == nullptr ? links_address(b->links) : address);
     links_set_self(b->links, &self);
     bed_introduce(b, a);
     assert_true(bed_linked(a, b));
@@ -347,7 +347,7 @@ LINK_UNIT_ALSO_TLS(test_link__m7_a_peer_is_found_where_it_says_beside_its_link)
     struct link_bed *bed = *state;
     struct bed_node *a = &bed->nodes[0];
     struct bed_node *b = &bed->nodes[1];
-    come_from(bed, NULL);
+    come_from(bed, nullptr);
     assert_true(is_one_way(a)); /* until it is shown */
     assert_false(links_peer_one_way(a->links, 2));
     assert_true(drive(bed->loop, has_found, a));

@@ -134,7 +134,7 @@ UNIT_WITH(test_link__a_node_that_has_no_certificate_yet_is_linked_once_it_has,
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
     struct bed_node *b = bed_start(bed, 1, 2, &bed_identity);
-    links_set_tls(a->links, NULL);
+    links_set_tls(a->links, nullptr);
     bed_introduce(a, b);
     bed_introduce(b, a);
     drive_for(bed->loop, 200);
@@ -149,7 +149,7 @@ UNIT_WITH(test_link__a_node_that_has_no_certificate_yet_is_linked_once_it_has,
 static struct bed_node *start_newcomer(struct link_bed *bed, const struct papers *authority,
                                        const char *question)
 {
-    struct bed_node *node = bed_start(bed, 1, 2, NULL);
+    struct bed_node *node = bed_start(bed, 1, 2, nullptr);
     uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
     assert_int_equal(certificate_fingerprint(buf_slice(&authority->certificate), fingerprint),
                      STATUS_OK);

@@ -173,7 +173,7 @@ UNIT_WITH(test_targets__who_is_linked_is_looked_for_ever_less_often, setup, tear
             tries++;
         }
         assert_in_range(tries, 20, 60);
-        target->up = NULL;
+        target->up = nullptr;
         link_target_failed(target, false, &rng, now_ns);
         assert_true(target->dial_at_ns - now_ns <= ms_to_ns(LINK_RETRY_MS_MAX));
     }

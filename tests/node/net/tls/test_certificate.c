@@ -116,13 +116,13 @@ UNIT(test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key)
     /* Somebody else's public key, signed with one's own: the last byte of the signature differs. */
     struct slice rest = asked;
     BIO *bio = BIO_new_mem_buf(rest.base, (int)rest.len);
-    X509_REQ *parsed = PEM_read_bio_X509_REQ(bio, NULL, NULL, NULL);
+    X509_REQ *parsed = PEM_read_bio_X509_REQ(bio, nullptr, nullptr, nullptr);
     assert_non_null(parsed);
     EVP_PKEY *thief = EVP_EC_gen("P-256");
     assert_true(X509_REQ_sign(parsed, thief, EVP_sha256()) > 0);
     BIO *text = BIO_new(BIO_s_mem());
     assert_int_equal(PEM_write_bio_X509_REQ(text, parsed), 1);
-    char *stolen = NULL;
+    char *stolen = nullptr;
     long len = BIO_get_mem_data(text, &stolen);
     expect_unsigned(&good, slice_from(stolen, (size_t)len), STATUS_MALFORMED,
                     "not signed with its own key");
@@ -145,13 +145,13 @@ static enum status read_named(const char *names, struct certificate_about *out_a
     X509_set_pubkey(certificate, key);
     X509_gmtime_adj(X509_getm_notBefore(certificate), 0);
     X509_gmtime_adj(X509_getm_notAfter(certificate), 3600);
-    X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, NULL, NID_subject_alt_name, names);
+    X509_EXTENSION *extension = X509V3_EXT_conf_nid(nullptr, nullptr, NID_subject_alt_name, names);
     assert_non_null(extension);
     X509_add_ext(certificate, extension, -1);
     assert_true(X509_sign(certificate, key, EVP_sha256()) > 0);
     BIO *text = BIO_new(BIO_s_mem());
     assert_int_equal(PEM_write_bio_X509(text, certificate), 1);
-    char *base = NULL;
+    char *base = nullptr;
     long len = BIO_get_mem_data(text, &base);
     enum status status = certificate_read(slice_from(base, (size_t)len), out_about);
     BIO_free(text);

@@ -48,7 +48,7 @@ static void expect_refused(struct slice text, enum status status, const char *wo
     struct join_token read;
     struct certificate_why why;
     assert_int_equal(join_token_read(text, &read, &why), status);
-    if (strstr(why.text, words) == NULL) {
+    if (strstr(why.text, words) == nullptr) {
         fail_msg("\"%s\" does not say \"%s\"", why.text, words);
     }
 }

@@ -42,7 +42,7 @@ static void pair_greet(struct pair *pair, const char *dialler_secret, const char
     for (unsigned i = 0; i < END_COUNT; i++) {
         pair->ends[i] = tls_session_create(tls, i == DIALLER);
         buf_init(&pair->said[i], LEN_MAX);
-        if (texts[i] != NULL) {
+        if (texts[i] != nullptr) {
             struct tls_secret secret;
             tls_secret_derive(slice_text(texts[i]), &secret);
             tls_session_use_secret(pair->ends[i], &secret);
@@ -102,7 +102,7 @@ UNIT(test_tls_secret__another_one_is_refused)
 UNIT(test_tls_secret__a_dialler_without_one_hears_nothing)
 {
     struct pair pair;
-    pair_greet(&pair, NULL, SECRET);
+    pair_greet(&pair, nullptr, SECRET);
     expect_no_session(&pair);
     assert_int_not_equal(pair.statuses[ACCEPTOR], STATUS_OK);
     assert_int_equal(pair.said[ACCEPTOR].len, 0);

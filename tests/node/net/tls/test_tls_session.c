@@ -56,7 +56,7 @@ static void end_open(struct end *end, const struct tls_options *options, bool di
 {
     struct certificate_why why;
     struct tls *tls = tls_create(options, &why);
-    if (tls == NULL) {
+    if (tls == nullptr) {
         fail_msg("%s", why.text);
     }
     end->session = tls_session_create(tls, dialled);
@@ -204,7 +204,7 @@ static void expect_refusal(struct bench *bench, const struct tls_options *dialle
     meet(bench, dialler, listener);
     const char *said[] = {tls_session_why(bench->dialler.session),
                           tls_session_why(bench->listener.session)};
-    if (strstr(said[0], dialler_says) == NULL || strstr(said[1], listener_says) == NULL) {
+    if (strstr(said[0], dialler_says) == nullptr || strstr(said[1], listener_says) == nullptr) {
         fail_msg("dialler: %s; listener: %s", said[0], said[1]);
     }
     assert_int_equal(bench->dialler.status, STATUS_DENIED);
@@ -538,7 +538,7 @@ static void exchange(SSL *stranger, struct end *listener)
 {
     for (unsigned turn = 0; turn < 4 && listener->status == STATUS_OK; turn++) {
         (void)SSL_do_handshake(stranger);
-        char *bytes = NULL;
+        char *bytes = nullptr;
         long len = BIO_get_mem_data(SSL_get_wbio(stranger), &bytes);
         listener->status = tls_session_receive(listener->session, slice_from(bytes, (size_t)len),
                                                &listener->heard, &listener->out);

@@ -37,8 +37,9 @@ static struct papers found_with(EVP_PKEY *key)
 {
     struct papers papers = new_papers();
     BIO *text = BIO_new(BIO_s_mem());
-    CHECK(key != NULL && PEM_write_bio_PrivateKey(text, key, NULL, NULL, 0, NULL, NULL) == 1);
-    char *base = NULL;
+    CHECK(key != nullptr &&
+          PEM_write_bio_PrivateKey(text, key, nullptr, nullptr, 0, nullptr, nullptr) == 1);
+    char *base = nullptr;
     long len = BIO_get_mem_data(text, &base);
     buf_clear(&papers.key);
     buf_append(&papers.key, base, (size_t)len);
@@ -52,31 +53,31 @@ static struct papers found_with(EVP_PKEY *key)
 struct papers people_found_by(const char *kind)
 {
     bool rsa = strcmp(kind, "RSA") == 0;
-    return found_with(rsa ? EVP_RSA_gen(2048) : EVP_PKEY_Q_keygen(NULL, NULL, kind));
+    return found_with(rsa ? EVP_RSA_gen(2048) : EVP_PKEY_Q_keygen(nullptr, nullptr, kind));
 }
 
 struct papers people_found_written(const char *parameter, const char *value)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");
-    CHECK(key != NULL && EVP_PKEY_set_utf8_string_param(key, parameter, value) == 1);
+    CHECK(key != nullptr && EVP_PKEY_set_utf8_string_param(key, parameter, value) == 1);
     return found_with(key);
 }
 
 static X509 *parse(const struct papers *papers)
 {
     BIO *text = BIO_new_mem_buf(papers->certificate.base, (int)papers->certificate.len);
-    X509 *certificate = PEM_read_bio_X509(text, NULL, NULL, NULL);
+    X509 *certificate = PEM_read_bio_X509(text, nullptr, nullptr, nullptr);
     BIO_free(text);
-    CHECK(certificate != NULL);
+    CHECK(certificate != nullptr);
     return certificate;
 }
 
 static void set_extension(X509 *certificate, int kind, const char *value)
 {
     int at = X509_get_ext_by_NID(certificate, kind, -1);
-    X509_EXTENSION_free(at < 0 ? NULL : X509_delete_ext(certificate, at));
-    if (value != NULL) {
-        X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, NULL, kind, value);
+    X509_EXTENSION_free(at < 0 ? nullptr : X509_delete_ext(certificate, at));
+    if (value != nullptr) {
+        X509_EXTENSION *extension = X509V3_EXT_conf_nid(nullptr, nullptr, kind, value);
         CHECK(X509_add_ext(certificate, extension, -1) == 1);
         X509_EXTENSION_free(extension);
     }
@@ -86,12 +87,12 @@ static void set_extension(X509 *certificate, int kind, const char *value)
 static void finish(struct papers *papers, X509 *certificate, const struct papers *signer)
 {
     BIO *text = BIO_new_mem_buf(signer->key.base, (int)signer->key.len);
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(text, NULL, NULL, NULL);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(text, nullptr, nullptr, nullptr);
     BIO_free(text);
     CHECK(X509_sign(certificate, key, EVP_sha256()) > 0);
     text = BIO_new(BIO_s_mem());
     CHECK(PEM_write_bio_X509(text, certificate) == 1);
-    char *bytes = NULL;
+    char *bytes = nullptr;
     long len = BIO_get_mem_data(text, &bytes);
     buf_clear(&papers->certificate);
     buf_append(&papers->certificate, bytes, (size_t)len);
@@ -112,7 +113,7 @@ static void sign_again(struct papers *papers, const char *title, const struct pa
     X509 *above = papers == signer ? certificate : parse(signer);
     CHECK(X509_set_issuer_name(certificate, X509_get_subject_name(above)) == 1);
     finish(papers, certificate, signer);
-    X509_free(papers == signer ? NULL : above);
+    X509_free(papers == signer ? nullptr : above);
     X509_free(certificate);
 }
 
