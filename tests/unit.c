@@ -82,7 +82,7 @@ const char *unit_source_path(const char *name)
     return join_path(TENURE_SOURCE_DIR, name);
 }
 
-__attribute__((weak)) int main(int argc, char **argv)
+[[gnu::weak]] int main(int argc, char **argv)
 {
     return unit_main(argc, argv);
 }

@@ -23,11 +23,11 @@
 /* Defines a test with cmocka's fixtures, either of which may be NULL. The body sees `state`. */
 #define UNIT_WITH(name, set_up, tear_down)                                                         \
     static void name(void **state);                                                                \
-    __attribute__((constructor)) static void add_##name(void)                                      \
+    [[gnu::constructor]] static void add_##name(void)                                              \
     {                                                                                              \
         unit_add(__LINE__, (struct CMUnitTest){#name, name, set_up, tear_down, nullptr});          \
     }                                                                                              \
-    static void name(__attribute__((unused)) void **state)
+    static void name([[maybe_unused]] void **state)
 
 #define UNIT(name) UNIT_WITH(name, nullptr, nullptr)
 

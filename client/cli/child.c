@@ -161,7 +161,7 @@ void child_close(struct child *child)
 }
 
 /* Runs in the child: waits for the parent's go-ahead on `gate_fd`, then executes the command. */
-__attribute__((noreturn)) static void exec_command(char *const *argv, int gate_fd)
+[[noreturn]] static void exec_command(char *const *argv, int gate_fd)
 {
     char go = 0;
     sigset_t none;

@@ -58,7 +58,7 @@ static bool await_signal(int ms)
     return poll(&(struct pollfd){.fd = deferred.fd, .events = POLLIN}, 1, ms) > 0;
 }
 
-static _Noreturn void end_by_signal(void)
+[[noreturn]] static void end_by_signal(void)
 {
     interrupt_resume();
     _exit(EXIT_CODE_UNKNOWN); /* the first process of a container does not die of the signal */

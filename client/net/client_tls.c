@@ -52,7 +52,7 @@ static void on_cleanup(void);
 #else
 /* OpenSSL 4 calls no handler. This destructor runs before those of the shared libraries that we
  * use. Its priority puts it after the program's own, which may still want to connect. */
-__attribute__((destructor(101))) static void on_cleanup(void);
+[[gnu::destructor(101)]] static void on_cleanup(void);
 #endif
 static void on_fork(void);
 static void on_thread_end(void *unused);

@@ -33,12 +33,12 @@ struct client_tls_failure {
 
 /* Processes bytes from the server. Appends the decrypted data to `out_plain`, and any bytes to send
  * back to `out`. Returns false if the session has ended. */
-NODISCARD bool client_tls_receive(struct client_tls_session *session, struct slice bytes,
-                                  struct buf *out_plain, struct buf *out,
-                                  struct client_tls_failure *out_failure);
+[[nodiscard]] bool client_tls_receive(struct client_tls_session *session, struct slice bytes,
+                                      struct buf *out_plain, struct buf *out,
+                                      struct client_tls_failure *out_failure);
 
 /* Encrypts `plain`, which is not empty, and appends it to `out`. Returns false on failure. */
-NODISCARD bool client_tls_send(struct client_tls_session *session, struct slice plain,
-                               struct buf *out);
+[[nodiscard]] bool client_tls_send(struct client_tls_session *session, struct slice plain,
+                                   struct buf *out);
 
 #endif

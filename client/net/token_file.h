@@ -17,7 +17,7 @@ struct token_file {
 
 /* Returns false if `text` does not begin with a token. A byte order mark, blank lines and any line
  * ending are fine. UTF-16, which PowerShell writes for `>`, is converted in place. */
-NODISCARD bool token_file_parse(struct buf *text, struct token_file *out_file);
+[[nodiscard]] bool token_file_parse(struct buf *text, struct token_file *out_file);
 
 /* Returns true if a token stands anywhere in `text`, which therefore must not be printed. */
 bool token_is_within(const char *text);

@@ -86,7 +86,7 @@ struct proto_map proto_map_begin(struct buf *out, struct msgpack_packer *packer)
 void proto_map_end(const struct proto_map *map);
 
 /* Forces inlining, so that the compiler can compute strlen() of a constant name. */
-#define PROTO_INLINE static inline __attribute__((always_inline))
+#define PROTO_INLINE [[gnu::always_inline]] static inline
 
 /* Writes one of the protocol's own names as a str. It must be shorter than 32 bytes, so that its
  * header is one byte. */

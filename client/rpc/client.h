@@ -107,8 +107,8 @@ enum tenure_error client_create_with(const struct io *io, const struct tenure_op
 
 /* Opens a connection, as io.connect() does. Only a client with a URL can spend time on that, and
  * uses `need`. */
-NODISCARD enum status client_connect(struct tenure_client *client, const struct remote_need *need,
-                                     int *out_conn);
+[[nodiscard]] enum status client_connect(struct tenure_client *client,
+                                         const struct remote_need *need, int *out_conn);
 
 /* Fills *out_failure for a node that cannot be reached, naming the socket and what is wrong with
  * it. Returns the error that corresponds to `status`. */

@@ -18,7 +18,7 @@ long real_syscall(long number, ...) __asm__("__real_syscall");
 
 /* The services `files` and `dns` are part of libc.a. glibc would load any other that the host's
  * nsswitch.conf names, such as `myhostname` or `systemd`. */
-__attribute__((constructor)) static void host_ignore_nsswitch(void)
+[[gnu::constructor]] static void host_ignore_nsswitch(void)
 {
     (void)__nss_configure_lookup("hosts", "files dns");
     (void)__nss_configure_lookup("group", "files");

@@ -16,8 +16,8 @@ void no_gnutls_abort(void)
     abort();
 }
 
-#define SUCCEEDS(name) int gnutls_##name(void) __attribute__((alias("no_gnutls_succeed")))
-#define ABORTS(name)   void gnutls_##name(void) __attribute__((alias("no_gnutls_abort")))
+#define SUCCEEDS(name) [[gnu::alias("no_gnutls_succeed")]] int gnutls_##name(void)
+#define ABORTS(name)   [[gnu::alias("no_gnutls_abort")]] void gnutls_##name(void)
 
 void *(*const gnutls_malloc)(size_t) = malloc;
 

@@ -41,7 +41,7 @@ static inline bool buf_has_room(const struct buf *buf, size_t len)
 void buf_append_slow(struct buf *buf, const void *bytes, size_t len);
 
 /* Appends `len` bytes. Inline, because encoders call it for every few bytes. */
-static ALWAYS_INLINE void buf_append(struct buf *buf, const void *bytes, size_t len)
+ALWAYS_INLINE static void buf_append(struct buf *buf, const void *bytes, size_t len)
 {
     if (!buf_has_room(buf, len)) {
         buf_append_slow(buf, bytes, len);

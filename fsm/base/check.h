@@ -24,12 +24,10 @@
 
 /* Writes one line with `what` to standard error, then traps (SIGILL on x86-64, SIGTRAP on arm64).
  * Takes no lock and no memory: any thread, a signal handler and a forked child may call it. */
-__attribute__((cold, noreturn)) void check_fail(const char *what);
-
-#define NODISCARD __attribute__((warn_unused_result))
+[[gnu::cold, noreturn]] void check_fail(const char *what);
 
 /* For the few helpers that run several times for each key. Whether the compiler inlines a plain
  * `inline` function depends on the size of the whole program, so unrelated code changes it. */
-#define ALWAYS_INLINE inline __attribute__((always_inline))
+#define ALWAYS_INLINE [[gnu::always_inline]] inline
 
 #endif

@@ -44,8 +44,8 @@ static inline uint64_t load_word(const uint8_t *at)
 }
 
 #if defined(__x86_64__)
-__attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const uint8_t *bytes,
-                                                               size_t len)
+[[gnu::target("sse4.2")]] static uint32_t crc32c_sse42(uint32_t crc, const uint8_t *bytes,
+                                                       size_t len)
 {
     uint64_t wide = crc;
     for (; len >= 8; bytes += 8, len -= 8) {

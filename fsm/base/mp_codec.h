@@ -81,7 +81,7 @@ static inline uint8_t *mp_put_bool(uint8_t *at, bool value)
     return mp_put_byte(at, value ? MP_LEAD_TRUE : MP_LEAD_FALSE);
 }
 
-static ALWAYS_INLINE void mp_write_u64(struct buf *out, uint64_t value)
+ALWAYS_INLINE static void mp_write_u64(struct buf *out, uint64_t value)
 {
     uint8_t bytes[MP_NUMBER_LEN_MAX];
     if (buf_has_room(out, sizeof bytes)) {

@@ -31,8 +31,8 @@ void command_decoder_destroy(struct command_decoder *decoder);
  * STATUS_INVALID if op_validate() rejects the command, or STATUS_INCOMPATIBLE if this release does
  * not know its kind. *out_command points into `bytes` and is valid until the decoder is used
  * again. */
-NODISCARD enum status command_decode(struct command_decoder *decoder, struct slice bytes,
-                                     struct command *out_command);
+[[nodiscard]] enum status command_decode(struct command_decoder *decoder, struct slice bytes,
+                                         struct command *out_command);
 
 /* Returns the kind of an encoded command, which must be valid. */
 enum op_kind command_kind(struct slice command);
@@ -59,7 +59,7 @@ size_t entry_encoded_len(size_t commands_len);
 /* Decodes a log entry. Returns STATUS_OK, STATUS_CORRUPT if the checksum, length or content is
  * wrong, or STATUS_INCOMPATIBLE with the entry's unknown format version in *out_version. *out_entry
  * points into `bytes` and is valid until the decoder is used again. */
-NODISCARD enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
-                                   struct entry *out_entry, uint32_t *out_version);
+[[nodiscard]] enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
+                                       struct entry *out_entry, uint32_t *out_version);
 
 #endif

@@ -86,13 +86,13 @@ void policy_deinit(struct policy *policy);
 
 /* Replaces the policy by a copy of the encoded one. Returns MALFORMED, or LIMIT if that has too
  * many records, and then changes nothing. */
-NODISCARD enum status policy_load(struct policy *policy, struct slice bytes);
+[[nodiscard]] enum status policy_load(struct policy *policy, struct slice bytes);
 
 /* Applies a valid change, and stores how many records it changed. The version grows unless that is
  * 0. Returns OK, or LIMIT and changes nothing. No CHECK of the change, since policy_drop_tokens
  * applies one that no caller may send; the new policy is checked instead. */
-NODISCARD enum status policy_apply(struct policy *policy, const struct policy_change *change,
-                                   uint64_t *out_count);
+[[nodiscard]] enum status policy_apply(struct policy *policy, const struct policy_change *change,
+                                       uint64_t *out_count);
 void policy_drop_tokens(struct policy *policy);
 
 /* Returns the first record that does not sort before `probe`, or policy_end(). */
@@ -116,12 +116,12 @@ static inline bool policy_has_tokens(const struct policy *policy)
 /* Returns true if the rule is about the namespace `ns`. An absent `ns` stands for all of them. */
 bool policy_rule_covers(const struct policy_record *rule, struct slice ns);
 
-NODISCARD enum status policy_change_validate(const struct policy_change *change,
-                                             struct violation *out_violation);
+[[nodiscard]] enum status policy_change_validate(const struct policy_change *change,
+                                                 struct violation *out_violation);
 void policy_change_encode(const struct policy_change *change, struct buf *out);
 
 /* Returns true if `bytes` is one valid change. *out_change points into them. */
-NODISCARD bool policy_change_decode(struct slice bytes, struct policy_change *out_change);
+[[nodiscard]] bool policy_change_decode(struct slice bytes, struct policy_change *out_change);
 
 /* Return the names that users see, such as "enforce" and "lock". */
 const char *policy_mode_name(enum policy_mode mode);

@@ -18,8 +18,8 @@ void result_decoder_destroy(struct result_decoder *decoder);
 
 /* Decodes a result. Returns STATUS_OK or STATUS_MALFORMED. The arrays in *out_result are valid
  * until the decoder is used again; its slices point into `bytes`. */
-NODISCARD enum status result_decode(struct result_decoder *decoder, struct slice bytes,
-                                    struct result *out_result);
+[[nodiscard]] enum status result_decode(struct result_decoder *decoder, struct slice bytes,
+                                        struct result *out_result);
 
 /* Returns an upper bound, in bytes, of the encoded result of this operation. A node uses it to keep
  * the results that the state machine stores for its retries within UNCONFIRMED_LEN_MAX. */

@@ -15,9 +15,9 @@ size_t snapshot_permits_len_max(const struct fsm *fsm);
 
 /* Read those fields and add them to the state. Return false if they are malformed. `ns` may be NULL
  * if the reader has failed. */
-NODISCARD bool snapshot_load_permits(struct fsm *fsm, struct lease *lease,
-                                     struct mp_reader *reader);
-NODISCARD bool snapshot_load_ticket(struct fsm *fsm, struct lease_namespace *ns,
-                                    struct mp_reader *reader);
+[[nodiscard]] bool snapshot_load_permits(struct fsm *fsm, struct lease *lease,
+                                         struct mp_reader *reader);
+[[nodiscard]] bool snapshot_load_ticket(struct fsm *fsm, struct lease_namespace *ns,
+                                        struct mp_reader *reader);
 
 #endif

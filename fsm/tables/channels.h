@@ -55,6 +55,6 @@ void channels_write(const struct channels *channels, struct buf *out);
 
 /* Reads the fields of the next such record, and adds it. Returns false if it is malformed, repeated
  * or out of order. */
-NODISCARD bool channels_read_next(struct channels *channels, struct mp_reader *reader);
+[[nodiscard]] bool channels_read_next(struct channels *channels, struct mp_reader *reader);
 
 #endif

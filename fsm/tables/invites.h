@@ -55,13 +55,13 @@ void invites_forget(struct invites *invites, uint64_t now_s);
 
 /* Adds an invitation, or does nothing if one with this hash exists. Returns STATUS_OK, or
  * STATUS_LIMIT if there are already INVITES_MAX. */
-NODISCARD enum status invites_add(struct invites *invites, const uint8_t hash[INVITE_HASH_LEN],
-                                  uint64_t until_s, uint32_t uses);
+[[nodiscard]] enum status invites_add(struct invites *invites, const uint8_t hash[INVITE_HASH_LEN],
+                                      uint64_t until_s, uint32_t uses);
 
 /* Admits a node with the invitation that has this hash, and records the use. Returns STATUS_DENIED
  * if there is no such invitation, or if invite_admits() is false for the node. */
-NODISCARD enum status invites_admit(struct invites *invites, const uint8_t hash[INVITE_HASH_LEN],
-                                    uint64_t node_id);
+[[nodiscard]] enum status invites_admit(struct invites *invites,
+                                        const uint8_t hash[INVITE_HASH_LEN], uint64_t node_id);
 
 /* Returns true if the invitation has a use left or has already admitted this node. An invitation
  * for ephemeral nodes admits every ephemeral node and no other. Does not check expiry. */

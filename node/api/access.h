@@ -67,13 +67,13 @@ struct login {
  * token's principal. Returns true if the front end may act on login->status at once, as it always
  * may for a valid token. Otherwise it must keep `caller`, and neither answer nor read on, until
  * login->on_done. */
-NODISCARD bool access_login(struct access *access, struct login *login, struct caller *caller,
-                            struct slice name, struct slice token);
+[[nodiscard]] bool access_login(struct access *access, struct login *login, struct caller *caller,
+                                struct slice name, struct slice token);
 
 /* Like access_login(), for a port's password, which the front end has compared: `matches`. A right
  * password waits as a wrong one does, or a guesser would not have to wait for the answer. */
-NODISCARD bool access_login_password(struct access *access, struct login *login,
-                                     const struct caller *caller, bool matches);
+[[nodiscard]] bool access_login_password(struct access *access, struct login *login,
+                                         const struct caller *caller, bool matches);
 
 /* Ends an attempt whose client is gone. Does nothing if `login` is zeroed or does not wait. */
 void access_login_cancel(struct login *login);
@@ -102,19 +102,20 @@ bool access_is_revoked(const struct access *access, const struct caller *caller)
 /* Returns OK if access_check() can judge the request. It cannot if the request needs a rule and no
  * leader has sent the policy since this node started. The result is then NO_LEADER while the policy
  * may still come, and otherwise says why the node takes no calls. */
-NODISCARD enum status access_policy_status(const struct access *access, const struct caller *caller,
-                                           const struct proto_request *request);
+[[nodiscard]] enum status access_policy_status(const struct access *access,
+                                               const struct caller *caller,
+                                               const struct proto_request *request);
 
 /* Like access_policy_status(), for a call whose `caller`, `role` and `submitted_ns` are set. The
  * result is also NO_LEADER while no rule allows the call, but the leader may have one that does. */
-NODISCARD enum status access_call_status(struct access *access, const struct dispatch_call *call,
-                                         uint64_t now_ns);
+[[nodiscard]] enum status access_call_status(struct access *access,
+                                             const struct dispatch_call *call, uint64_t now_ns);
 
 /* Like dispatch_submit(), for a call whose access_call_status() is `policy_status`. If that is
  * NO_LEADER, holds the call back, and checks it when the policy has come.
  * Ends a call with DENIED if the policy changes against it before it can have taken effect. */
-NODISCARD enum status access_submit(struct access *access, struct dispatch_call *call,
-                                    enum status policy_status, uint64_t now_ns);
+[[nodiscard]] enum status access_submit(struct access *access, struct dispatch_call *call,
+                                        enum status policy_status, uint64_t now_ns);
 
 /* Counts and logs the denial of a call that has `is_revoked`, and returns its reason as
  * access_check() does. */

@@ -37,8 +37,8 @@ struct front_end {
  * DENIED, INVALID, DEADLINE, or an error of front_end->complete or dispatch_submit(). The caller
  * must fill *call in again and zero *out_refusal first, and keep `caller` until the call is over.
  */
-NODISCARD enum status front_end_submit(const struct front_end *front_end,
-                                       const struct caller *caller, struct dispatch_call *call,
-                                       uint64_t now_ns, struct front_end_refusal *out_refusal);
+[[nodiscard]] enum status front_end_submit(const struct front_end *front_end,
+                                           const struct caller *caller, struct dispatch_call *call,
+                                           uint64_t now_ns, struct front_end_refusal *out_refusal);
 
 #endif

@@ -34,8 +34,8 @@ void throttle_destroy(struct throttle *throttle);
 
 /* Returns true if the attempt may be answered now. Otherwise queues it, and calls wait->on_turn
  * later, from a timer. */
-NODISCARD bool throttle_admit(struct throttle *throttle, struct slice source,
-                              struct throttle_wait *wait);
+[[nodiscard]] bool throttle_admit(struct throttle *throttle, struct slice source,
+                                  struct throttle_wait *wait);
 
 /* Takes an attempt out of its queue. Does nothing if `wait` is zeroed or in no queue. */
 void throttle_cancel(struct throttle_wait *wait);

@@ -7,7 +7,7 @@
 /* Checks the request's fields against their static rules. Returns OK, or INVALID with
  * *out_violation filled in. Rules that depend on the lease table or on the node are checked later,
  * by the state machine or the node. */
-NODISCARD enum status request_validate(const struct proto_request *request,
-                                       struct violation *out_violation);
+[[nodiscard]] enum status request_validate(const struct proto_request *request,
+                                           struct violation *out_violation);
 
 #endif

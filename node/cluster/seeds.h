@@ -15,7 +15,7 @@ void seeds_destroy(struct seeds *seeds);
 
 /* Reads the join token from the configuration or from its file, unless one is loaded already.
  * Returns OK also if there is no token. On failure, writes the reason to `out_why`. */
-NODISCARD enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len);
+[[nodiscard]] enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len);
 
 /* Returns true if the token came from a regular file; a pipe can be read only once. */
 bool seeds_can_reread_token(const struct seeds *seeds);

@@ -9,7 +9,7 @@
 
 /* Returns STATUS_INVALID if two of the node's listening addresses (the options `listen`, `http` and
  * `redis`) conflict, so that they could not both be bound. */
-NODISCARD enum status config_ports_validate(const struct config *config,
-                                            struct config_error *out_error);
+[[nodiscard]] enum status config_ports_validate(const struct config *config,
+                                                struct config_error *out_error);
 
 #endif

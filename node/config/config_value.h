@@ -60,8 +60,9 @@ struct value {
 
 /* Validates `value` and stores it in the field of `config` that `spec` describes. On
  * STATUS_INVALID, `config` is unchanged and *out_violation says why. */
-NODISCARD enum status config_value_set(struct config *config, const struct spec *spec,
-                                       const struct value *value, struct violation *out_violation);
+[[nodiscard]] enum status config_value_set(struct config *config, const struct spec *spec,
+                                           const struct value *value,
+                                           struct violation *out_violation);
 
 /* Appends the option's current value to `out`, in the syntax of the configuration file. */
 void config_value_print(const struct config *config, const struct spec *spec, struct buf *out);

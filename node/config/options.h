@@ -19,12 +19,12 @@ enum options_mode {
 /* Parses the command line, and the configuration file if it names one, and validates the result.
  * Reads no other file and creates nothing. Returns STATUS_INVALID with a message in *out_error on
  * any error. */
-NODISCARD enum status options_read(int argc, char **argv, struct config *out_config,
-                                   enum options_mode *out_mode, struct config_error *out_error);
+[[nodiscard]] enum status options_read(int argc, char **argv, struct config *out_config,
+                                       enum options_mode *out_mode, struct config_error *out_error);
 
 /* Resolves the option `socket_group` to a group id, or to -1 if it is unset. Returns STATUS_INVALID
  * if there is no such group. */
-NODISCARD enum status options_group(const struct config *config, int64_t *out_gid,
-                                    struct config_error *out_error);
+[[nodiscard]] enum status options_group(const struct config *config, int64_t *out_gid,
+                                        struct config_error *out_error);
 
 #endif

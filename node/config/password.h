@@ -24,8 +24,8 @@ struct password {
 /* Reads the password from a one-line text file in any encoding of config_file.h, and trims the
  * white space around it. May block. On failure returns STATUS_INVALID, with a message that names
  * the file but reveals nothing of its contents. */
-NODISCARD enum status password_read(const char *path, struct password *out_password,
-                                    char out_why[PASSWORD_WHY_LEN]);
+[[nodiscard]] enum status password_read(const char *path, struct password *out_password,
+                                        char out_why[PASSWORD_WHY_LEN]);
 
 /* Extracts the password from a file's contents. Returns NULL, or an error message and leaves
  * `out_password` unchanged. */

@@ -25,9 +25,9 @@ void change_feed_destroy(struct change_feed *feed);
 /* On the leader: starts streaming changes to a peer whose QUERY frame holds the `watch` request
  * `request`. Replaces that peer's earlier subscription. Fails with the same statuses as
  * dispatch_watch(). */
-NODISCARD enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
-                                        const struct frame_query *frame,
-                                        const struct proto_request *request);
+[[nodiscard]] enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
+                                            const struct frame_query *frame,
+                                            const struct proto_request *request);
 
 /* Sends the wake-ups of the entry that `fsm` has just applied to every subscriber. */
 void change_feed_send_wakeups(struct change_feed *feed, const struct fsm *fsm);

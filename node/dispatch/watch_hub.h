@@ -35,8 +35,8 @@ void watch_hub_set_source(struct watch_hub *hub, const struct change_source *sou
 
 /* Starts a watch stream for the request `asked`. Implements dispatch_watch(), which lists the
  * errors. */
-NODISCARD enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
-                                    const struct proto_request *asked, uint64_t now_ns);
+[[nodiscard]] enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
+                                        const struct proto_request *asked, uint64_t now_ns);
 
 /* Reports bytes written to a watch's client. Implements dispatch_watch_written(). */
 void watch_hub_written(struct watch_hub *hub, struct dispatch_watch *watch, size_t len,

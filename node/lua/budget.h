@@ -27,7 +27,7 @@ bool budget_run(void (*run)(void *ctx), void *ctx);
 /* Returns the Lua state, put back as `prepare` left it. */
 lua_State *budget_fresh_state(void);
 
-_Noreturn void budget_abort(void);
+[[noreturn]] void budget_abort(void);
 
 /* Must be set while code runs that a jump would leave broken. A run that ends during that time
  * ends the process. */

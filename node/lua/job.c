@@ -29,7 +29,7 @@ static bool refuse_word(struct job *job, const char *error, struct slice word);
 static int call_script(lua_State *lua);
 static void set_arguments(lua_State *lua, const struct script *script);
 static int on_error(lua_State *lua);
-static _Noreturn void end_job(struct job *job, enum lua_kind kind);
+[[noreturn]] static void end_job(struct job *job, enum lua_kind kind);
 
 void job_init(struct job *job)
 {

@@ -29,7 +29,6 @@ void job_use_key(struct job *job, struct slice key);
 
 /* Ends the job as one that needs something that is not offered. The reason must contain no key or
  * value, since the node logs it. */
-__attribute__((format(printf, 2, 3))) _Noreturn void job_refuse(struct job *job, const char *format,
-                                                                ...);
+[[noreturn, gnu::format(printf, 2, 3)]] void job_refuse(struct job *job, const char *format, ...);
 
 #endif

@@ -17,8 +17,8 @@
 #define ADDRESS_SPACE_LEN (128 * MIB)
 
 /* Only a program with a sanitizer has these, and it needs terabytes of address space. */
-extern void __asan_init(void) __attribute__((weak)); /* NOLINT: the name is not ours */
-extern void __tsan_init(void) __attribute__((weak)); /* NOLINT: the name is not ours */
+[[gnu::weak]] extern void __asan_init(void); /* NOLINT: the name is not ours */
+[[gnu::weak]] extern void __tsan_init(void); /* NOLINT: the name is not ours */
 
 static int load_filter(void)
 {

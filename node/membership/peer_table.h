@@ -95,6 +95,6 @@ void peer_table_encode(const struct peer_table *peers, struct buf *out);
 
 /* Replaces the table with the contents of a `peers` file. Also reads version 1, which had only
  * addresses. Returns MALFORMED, and leaves the table unchanged, if the file cannot be parsed. */
-NODISCARD enum status peer_table_decode(struct peer_table *peers, struct slice text);
+[[nodiscard]] enum status peer_table_decode(struct peer_table *peers, struct slice text);
 
 #endif

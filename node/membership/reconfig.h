@@ -52,7 +52,7 @@ void reconfig_destroy(struct reconfig *reconfig);
 
 /* Starts a reconfiguration request. Returns OK if on_done will follow; otherwise the request is
  * refused with OVERLOADED, CLOSING or UNINITIALISED. */
-NODISCARD enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call);
+[[nodiscard]] enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call);
 
 /* Completes all pending requests: UNKNOWN if one may have begun, else CLOSING. */
 void reconfig_abort(struct reconfig *reconfig);

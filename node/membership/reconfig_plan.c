@@ -46,10 +46,10 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
 static const struct roles_member *find(const struct roles_view *view, uint64_t id);
 static void see_rest(const struct roles_view *view, uint64_t without_id, struct rest *out);
 static void refuse_reconfig(struct reconfig_verdict *out, const char *rule);
-static void hinder(struct reconfig_verdict *out, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-static void say(struct reconfig_verdict *out, enum reconfig_state state, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 2, 3)]] static void hinder(struct reconfig_verdict *out, const char *format,
+                                                 ...);
+[[gnu::format(printf, 3, 4)]] static void say(struct reconfig_verdict *out,
+                                              enum reconfig_state state, const char *format, ...);
 
 void reconfig_validate(const struct reconfig_request *request, const struct roles_view *view,
                        uint64_t term, struct reconfig_verdict *out_verdict)

@@ -22,6 +22,6 @@ uint64_t wakeup_frame_index(struct byte_cursor *cursor);
 
 /* Reads the next wake-up, whose slices point into the frame. Returns false at the end of the frame,
  * or if it is malformed, which sets cursor->failed. */
-NODISCARD bool wakeup_frame_next(struct byte_cursor *cursor, struct wakeup *out_wakeup);
+[[nodiscard]] bool wakeup_frame_next(struct byte_cursor *cursor, struct wakeup *out_wakeup);
 
 #endif

@@ -23,7 +23,7 @@ struct address {
 
 /* Parses an address and port. Returns STATUS_INVALID unless `text` follows ADDRESS_RULE. Port 0 is
  * accepted; a caller that cannot use it must reject it. */
-NODISCARD enum status address_parse(struct slice text, struct address *out_address);
+[[nodiscard]] enum status address_parse(struct slice text, struct address *out_address);
 
 /* Parses a port number. Returns true if `text` is a decimal number in 0..65535 without leading
  * zeros. */

@@ -14,11 +14,11 @@
 /* Reads a whole file of at most out->len_max bytes, following symbolic links. It blocks, so use it
  * only at startup or in the thread pool. Returns STATUS_IO and sets errno on failure, with
  * *out_absent true if the file does not exist. */
-NODISCARD enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent);
+[[nodiscard]] enum status atomic_file_read(const char *path, struct buf *out, bool *out_absent);
 
 /* Replaces a file atomically and durably. It blocks, so use it only at startup or where a reply
  * depends on the write. Returns 0 or an errno value. */
-NODISCARD int atomic_file_replace(const char *path, struct slice bytes);
+[[nodiscard]] int atomic_file_replace(const char *path, struct slice bytes);
 
 /* Returns true if the errno value `error` means that a disk or a network file system has failed,
  * so that the same call may succeed later. A lack of rights, for example, does not. */

@@ -33,13 +33,13 @@ struct descriptors {
 /* Divides the `limit - open` free descriptors among the node's files, its links to peers and its
  * API clients. Returns false, with an error message in `out_why`, if fewer than DESCRIPTORS_MIN are
  * free. */
-NODISCARD bool descriptors_share(uint64_t limit, uint64_t open, struct descriptors *out_shares,
-                                 char out_why[DESCRIPTORS_WHY_LEN]);
+[[nodiscard]] bool descriptors_share(uint64_t limit, uint64_t open, struct descriptors *out_shares,
+                                     char out_why[DESCRIPTORS_WHY_LEN]);
 
 /* Calls descriptors_share with this process's soft limit and its current number of open
  * descriptors. */
-NODISCARD bool descriptors_share_process(struct descriptors *out_shares,
-                                         char out_why[DESCRIPTORS_WHY_LEN]);
+[[nodiscard]] bool descriptors_share_process(struct descriptors *out_shares,
+                                             char out_why[DESCRIPTORS_WHY_LEN]);
 
 /* Takes descriptors for another listening port out of the share of the API's clients, and returns
  * how many connections that port may have: at most `wanted`, and at most a quarter of that share.

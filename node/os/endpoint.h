@@ -19,7 +19,7 @@ struct endpoint {
 
 /* Parses HOST:PORT. Returns STATUS_INVALID unless `text` follows ENDPOINT_RULE. Port 0 is accepted;
  * a caller that cannot use it must reject it. */
-NODISCARD enum status endpoint_parse(struct slice text, struct endpoint *out_endpoint);
+[[nodiscard]] enum status endpoint_parse(struct slice text, struct endpoint *out_endpoint);
 
 /* Returns true if `text` is a valid host name, without a port. */
 bool endpoint_is_name(struct slice text);

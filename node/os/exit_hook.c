@@ -44,7 +44,7 @@ void exit_hook_end(void)
 
 /* Ends the process at once if a node is still running, or if this is a forked child. Flushes stdio
  * with fcloseall(), as exit() would next; fflush() would wait for a thread that is reading. */
-__attribute__((destructor)) static void end_process(void)
+[[gnu::destructor]] static void end_process(void)
 {
     if (atomic_load(&nodes) > 0 || (host != 0 && host != getpid())) {
         (void)fcloseall();

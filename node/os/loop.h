@@ -18,7 +18,7 @@ struct uv_loop_s;
 struct loop;
 struct loop_timer;
 
-NODISCARD enum status loop_create(struct loop **out_loop);
+[[nodiscard]] enum status loop_create(struct loop **out_loop);
 
 /* Frees the loop. All its handles must be closed and no timer may be set (CHECK). */
 void loop_destroy(struct loop *loop);

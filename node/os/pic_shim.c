@@ -11,7 +11,7 @@ extern char *real_progname __asm__("__real___progname");
 FILE *program_stderr __asm__("__wrap_stderr");
 char *program_name __asm__("__wrap___progname");
 
-__attribute__((constructor)) static void copy(void)
+[[gnu::constructor]] static void copy(void)
 {
     program_stderr = real_stderr;
     program_name = real_progname;

@@ -69,8 +69,8 @@ void waiters_destroy(struct waiters *waiters);
 /* Registers a take, claim or acquire of one key that has just arrived and is being submitted. It
  * waits until `until_ns`, which must not be after its deadline. Copies the names in `op`;
  * waiters_next() hands `request` back. Returns NULL if WAITERS_MAX requests are waiting already. */
-NODISCARD struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_t now_ns,
-                                     uint64_t until_ns, void *request);
+[[nodiscard]] struct waiter *waiters_add(struct waiters *waiters, const struct op *op,
+                                         uint64_t now_ns, uint64_t until_ns, void *request);
 
 /* Lets a new acquire count as waiting since `arrival`, which this function returned for the last
  * acquire with the same ticket. 0 changes nothing. Returns the waiter's arrival, which is not 0. */
@@ -87,8 +87,8 @@ void waiters_not_sent(struct waiters *waiters, struct waiter *waiter);
 /* Records the state machine's answer to the waiter's submission. Returns true if the request was
  * refused and goes on waiting. Returns false if this is its final answer; then only
  * waiter_waited_ms() and waiters_remove() may be called on the waiter. */
-NODISCARD bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
-                                const struct keyed_outcome *answer, uint64_t now_ns);
+[[nodiscard]] bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
+                                    const struct keyed_outcome *answer, uint64_t now_ns);
 
 /* Returns the time from the request's arrival until its last submission was first sent, rounded
  * down. The client counts the TTL from when it sent the request plus this time. */

@@ -88,7 +88,7 @@ void watch_position_write(const struct watch_position *position,
                           uint8_t out_bytes[WATCH_POSITION_LEN]);
 
 /* Decodes a position that watch_position_write() encoded. Returns false if the length is wrong. */
-NODISCARD bool watch_position_read(struct slice bytes, struct watch_position *out_position);
+[[nodiscard]] bool watch_position_read(struct slice bytes, struct watch_position *out_position);
 
 /* Returns true if both identities name the same cluster and the same generation of it. */
 bool watch_cluster_equal(const struct cluster_identity *a, const struct cluster_identity *b);
@@ -136,8 +136,8 @@ void watch_reader_init(struct watch_reader *reader);
 /* Adds a watch stream to a reader (a connection), copying the filter's names. The stream gets a
  * first message at once, which may be empty. Returns NULL if there are WATCHERS_MAX watchers
  * already, unless `watch->peer` is set. */
-NODISCARD struct watcher *watchers_add(struct watchers *watchers, struct watch_reader *reader,
-                                       const struct watch *watch);
+[[nodiscard]] struct watcher *watchers_add(struct watchers *watchers, struct watch_reader *reader,
+                                           const struct watch *watch);
 void watchers_remove(struct watchers *watchers, struct watcher *watcher);
 
 /* Removes a reader (a connection's watch state) and frees all of its watchers. Call it when the

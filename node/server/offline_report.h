@@ -19,10 +19,10 @@ void offline_report_init(struct offline_report *report, bool json);
 void offline_report_deinit(struct offline_report *report);
 
 /* Prints the report. Returns false if writing to standard output failed. */
-NODISCARD bool offline_report_print(const struct offline_report *report);
+[[nodiscard]] bool offline_report_print(const struct offline_report *report);
 
 /* Prints the error `why` on standard error and, if `json` is set, an object with the key `error` on
  * standard output. Returns false if writing to standard output failed. */
-NODISCARD bool offline_report_refuse(bool json, enum status status, const char *why);
+[[nodiscard]] bool offline_report_refuse(bool json, enum status status, const char *why);
 
 #endif

@@ -51,7 +51,7 @@ void disk_barrier_init(struct disk *disk)
     disk->io.append = append_behind_cut;
 }
 
-__attribute__((used)) int on_barrier(struct raft_io **uv, raft_index next, void *request)
+[[gnu::used]] int on_barrier(struct raft_io **uv, raft_index next, void *request)
 {
     struct barriers *barriers = &disk_of_backend(uv)->barriers;
     if (barriers->in_truncate) {
@@ -66,7 +66,7 @@ __attribute__((used)) int on_barrier(struct raft_io **uv, raft_index next, void 
 
 /* A snapshot that a close abandons gets here without a barrier. The count no longer matters then.
  */
-__attribute__((used)) void on_unblock(struct raft_io **uv)
+[[gnu::used]] void on_unblock(struct raft_io **uv)
 {
     struct barriers *barriers = &disk_of_backend(uv)->barriers;
     if (barriers->count > 0 && --barriers->count == 0) {

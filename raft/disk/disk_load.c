@@ -62,8 +62,8 @@ static bool is_obsolete(const struct disk *disk, const char *meta_name)
 }
 
 /* Never returns an error, after which libraft could free its list twice. on_list() returns it. */
-__attribute__((used)) int on_match(struct raft_io **uv, const char *name, void **infos,
-                                   size_t *count, bool *out_appended)
+[[gnu::used]] int on_match(struct raft_io **uv, const char *name, void **infos, size_t *count,
+                           bool *out_appended)
 {
     if (real_match(uv, name, infos, count, out_appended) != 0) {
         int error = errno;
@@ -76,8 +76,8 @@ __attribute__((used)) int on_match(struct raft_io **uv, const char *name, void *
 }
 
 /* Leaves both lists empty after an error, since libraft's callers free them in any case. */
-__attribute__((used)) int on_list(struct raft_io **uv, void **snapshots, size_t *snapshot_count,
-                                  void **segments, size_t *segment_count, char *errmsg)
+[[gnu::used]] int on_list(struct raft_io **uv, void **snapshots, size_t *snapshot_count,
+                          void **segments, size_t *segment_count, char *errmsg)
 {
     struct disk *disk = disk_of_backend(uv);
     if (real_list(uv, snapshots, snapshot_count, segments, segment_count, errmsg) == 0) {
@@ -96,8 +96,8 @@ __attribute__((used)) int on_list(struct raft_io **uv, void **snapshots, size_t 
 }
 
 /* Libraft calls this for one snapshot after the other, from the newest, until a call succeeds. */
-__attribute__((used)) int on_load(struct raft_io **uv, struct snapshot_info *info,
-                                  struct raft_snapshot *snapshot, char *errmsg)
+[[gnu::used]] int on_load(struct raft_io **uv, struct snapshot_info *info,
+                          struct raft_snapshot *snapshot, char *errmsg)
 {
     struct disk *disk = disk_of_backend(uv);
     if (disk_failure(disk) == nullptr) {

@@ -80,8 +80,8 @@ void disk_old_init(struct disk *disk)
     disk->io.snapshot_put = disk_snapshot_put;
 }
 
-__attribute__((used)) int on_keep_trailing(struct raft_io **uv, void *segments, size_t count,
-                                           raft_index last_index, size_t trailing, char *errmsg)
+[[gnu::used]] int on_keep_trailing(struct raft_io **uv, void *segments, size_t count,
+                                   raft_index last_index, size_t trailing, char *errmsg)
 {
     (void)segments;
     (void)count;

@@ -24,8 +24,8 @@ void disk_reader_destroy(struct disk_reader *reader);
 /* Points *out_bytes at `len` bytes from `offset` on, which are valid until the next call. They must
  * lie within the file and fit a piece (CHECK). Returns STATUS_BUSY while they are being read; the
  * end of that read wakes the loop. Returns STATUS_IO once a read has failed. */
-NODISCARD enum status disk_reader_get(struct disk_reader *reader, size_t offset, size_t len,
-                                      const uint8_t **out_bytes);
+[[nodiscard]] enum status disk_reader_get(struct disk_reader *reader, size_t offset, size_t len,
+                                          const uint8_t **out_bytes);
 
 /* Reads exactly `len` bytes at `offset` on the calling thread. Returns 0 or an errno. */
 int disk_read_all(int fd, uint8_t *out_bytes, size_t len, size_t offset);

@@ -23,7 +23,7 @@ static thread_local raft_id added_vote;
 int on_store_metadata(void *uv, struct metadata *metadata) __asm__("__wrap_uvMetadataStore");
 int real_store_metadata(void *uv, struct metadata *metadata) __asm__("__real_uvMetadataStore");
 
-__attribute__((used)) int on_store_metadata(void *uv, struct metadata *metadata)
+[[gnu::used]] int on_store_metadata(void *uv, struct metadata *metadata)
 {
     metadata->vote = added_vote != 0 ? added_vote : metadata->vote;
     added_vote = 0;

@@ -111,15 +111,15 @@ enum status disk_segments_remove(const struct disk *disk, raft_index after, raft
     return status;
 }
 
-__attribute__((used)) int on_cut(struct raft_io **uv, void *segment, raft_index index)
+[[gnu::used]] int on_cut(struct raft_io **uv, void *segment, raft_index index)
 {
     int code = real_cut(uv, segment, index);
     end_call(code, (*uv)->errmsg);
     return code;
 }
 
-__attribute__((used)) int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
-                                  uv_fs_cb cb)
+[[gnu::used]] int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
+                          uv_fs_cb cb)
 {
     struct disk_detail why;
     if (cut_disk != nullptr &&

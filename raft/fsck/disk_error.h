@@ -4,8 +4,7 @@
 
 #include "raft/fsck/fsck.h"
 
-__attribute__((format(printf, 2, 3))) void disk_say(struct disk_detail *detail, const char *format,
-                                                    ...);
+[[gnu::format(printf, 2, 3)]] void disk_say(struct disk_detail *detail, const char *format, ...);
 
 /* Writes "WHAT NAME: error" to `detail`, with the error taken from errno. Returns STATUS_DISK_FULL
  * for lack of space, otherwise STATUS_IO. */
@@ -13,7 +12,7 @@ enum status disk_failed(struct disk_detail *detail, const char *what, const char
 
 /* Stores in *out_exists whether the directory `dir_fd` has a file `name`. Only ENOENT means that it
  * has none; any other error is returned as by disk_failed(). */
-NODISCARD enum status disk_file_exists(int dir_fd, const char *name, bool *out_exists,
-                                       struct disk_detail *detail);
+[[nodiscard]] enum status disk_file_exists(int dir_fd, const char *name, bool *out_exists,
+                                           struct disk_detail *detail);
 
 #endif

@@ -83,7 +83,7 @@ struct disk_state {
 /* Checks and repairs `dir`, which must exist and must not be in use. No CHECK: the lock belongs to
  * raft/disk. On failure, returns STATUS_CORRUPT, STATUS_INCOMPATIBLE or STATUS_IO with a message in
  * *out_detail. The directory is then unchanged, unless the error occurred during the repair. */
-NODISCARD enum status fsck(const char *dir, const struct fsck_options *options,
-                           struct disk_state *out_state, struct disk_detail *out_detail);
+[[nodiscard]] enum status fsck(const char *dir, const struct fsck_options *options,
+                               struct disk_state *out_state, struct disk_detail *out_detail);
 
 #endif

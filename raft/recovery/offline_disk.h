@@ -33,18 +33,18 @@ struct offline_disk {
 
 /* Opens and locks the data directory as disk_open() does, and creates it if needed. `offline_disk`
  * keeps `detail`, and later calls write their error messages there too. */
-NODISCARD enum status offline_disk_open(struct offline_disk *offline_disk, const char *dir,
-                                        struct disk_detail *detail);
+[[nodiscard]] enum status offline_disk_open(struct offline_disk *offline_disk, const char *dir,
+                                            struct disk_detail *detail);
 
 /* Starts libraft's disk backend, after which the storage functions of offline_disk->io may be used.
  * Whatever the result, the caller must call offline_disk_close(). */
-NODISCARD enum status offline_disk_start(struct offline_disk *offline_disk, uint64_t node_id);
+[[nodiscard]] enum status offline_disk_start(struct offline_disk *offline_disk, uint64_t node_id);
 
 /* Stores a snapshot that replaces the log and has this node as the only voter, and waits until it
  * is on disk. Takes ownership of `bytes`. May be called only once. Fails with STATUS_IO or
  * STATUS_DISK_FULL. */
-NODISCARD enum status offline_disk_put(struct offline_disk *offline_disk, struct buf *bytes,
-                                       uint64_t index, uint64_t term);
+[[nodiscard]] enum status offline_disk_put(struct offline_disk *offline_disk, struct buf *bytes,
+                                           uint64_t index, uint64_t term);
 
 void offline_disk_close(struct offline_disk *offline_disk);
 

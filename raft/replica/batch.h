@@ -89,8 +89,8 @@ void batch_deinit(struct batch *batch);
  * batch_take(). The caller sets `proposal->format`; the batch sets link, entry and command_len.
  * Returns STATUS_OVERLOADED if too many bytes are outstanding, and STATUS_TOO_LARGE if no entry
  * could hold the command. */
-NODISCARD enum status batch_add(struct batch *batch, struct slice command,
-                                struct replica_proposal *proposal);
+[[nodiscard]] enum status batch_add(struct batch *batch, struct slice command,
+                                    struct replica_proposal *proposal);
 
 /* Removes the proposal and its command from their log entry, and returns true. Returns false, and
  * changes nothing, if that entry was already handed over for submission to Raft. */

@@ -19,8 +19,8 @@ void closing_note_name(const char *segment, size_t len, char out_name[CLOSING_NO
 
 /* A note that is missing costs at most a false warning, so it is not synced, and a failure to write
  * it is no error. It stays if the close fails, since the segment may be short then. */
-__attribute__((used)) int on_close_segment(const char *dir, size_t len, const char *from,
-                                           const char *to, char *errmsg)
+[[gnu::used]] int on_close_segment(const char *dir, size_t len, const char *from, const char *to,
+                                   char *errmsg)
 {
     char name[CLOSING_NOTE_NAME_LEN];
     closing_note_name(from, len, name);

@@ -58,8 +58,8 @@ static uint32_t crc32_by_tables(uint32_t crc, const uint8_t *bytes, size_t len)
 #if defined(__x86_64__)
 /* Continues `crc` over `count` blocks of BLOCK_LEN bytes, at least one, with carry-less
  * multiplication. */
-__attribute__((target("pclmul,ssse3"))) static uint32_t
-crc32_by_folding(uint32_t crc, const uint8_t *bytes, size_t count)
+[[gnu::target("pclmul,ssse3")]] static uint32_t crc32_by_folding(uint32_t crc, const uint8_t *bytes,
+                                                                 size_t count)
 {
     const __m128i reversed = _mm_set_epi8(0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15);
     const __m128i powers = _mm_set_epi64x(X_POWER_192, X_POWER_128);
@@ -88,7 +88,7 @@ uint32_t crc32_raft(uint32_t crc, const uint8_t *bytes, size_t len)
 }
 
 /* The function that the linker substitutes for libraft's byteCrc32(). */
-__attribute__((used)) unsigned on_raft_crc32(const void *bytes, size_t len, unsigned crc)
+[[gnu::used]] unsigned on_raft_crc32(const void *bytes, size_t len, unsigned crc)
 {
     return crc32_raft(crc, bytes, len);
 }

@@ -47,15 +47,14 @@ int real_set_direct(int fd) __asm__("__real_UvOsSetDirectIo");
 
 static bool is_blank(const char *path);
 
-__attribute__((used)) int on_unlink(const char *path)
+[[gnu::used]] int on_unlink(const char *path)
 {
     return unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
 }
 
 /* Reports a snapshot file that has vanished as empty, because libraft skips empty snapshots when it
  * lists them. A vanished segment stays an error, since an empty segment would count as damaged. */
-__attribute__((used)) int on_is_empty(const char *dir, const char *name, bool *out_empty,
-                                      char *errmsg)
+[[gnu::used]] int on_is_empty(const char *dir, const char *name, bool *out_empty, char *errmsg)
 {
     int code = real_is_empty(dir, name, out_empty, errmsg);
     if (code == 0 || strncmp(name, "snapshot-", 9) != 0) {
@@ -70,8 +69,8 @@ __attribute__((used)) int on_is_empty(const char *dir, const char *name, bool *o
     return 0;
 }
 
-__attribute__((used)) int on_allocate(const char *dir, const char *name, size_t len, int *out_fd,
-                                      char *errmsg)
+[[gnu::used]] int on_allocate(const char *dir, const char *name, size_t len, int *out_fd,
+                              char *errmsg)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", dir, name);
@@ -87,7 +86,7 @@ __attribute__((used)) int on_allocate(const char *dir, const char *name, size_t 
 
 /* Records why a sync of raft/ has failed. Libraft syncs it for a new segment or a snapshot, and
  * drops the reason in both cases. */
-__attribute__((used)) int on_sync_dir(const char *dir, char *errmsg)
+[[gnu::used]] int on_sync_dir(const char *dir, char *errmsg)
 {
     int code = real_sync_dir(dir, errmsg);
     if (code != 0) {
@@ -98,8 +97,8 @@ __attribute__((used)) int on_sync_dir(const char *dir, char *errmsg)
 }
 
 /* Adds the reason if the file of the term and the vote can't be opened. Libraft gives none. */
-__attribute__((used)) int on_overwrite(const char *dir, const char *name,
-                                       const struct raft_buffer *bytes, char *errmsg)
+[[gnu::used]] int on_overwrite(const char *dir, const char *name, const struct raft_buffer *bytes,
+                               char *errmsg)
 {
     char why[RAFT_ERRMSG_BUF_SIZE] = "";
     int code = real_overwrite(dir, name, bytes, why);
@@ -111,7 +110,7 @@ __attribute__((used)) int on_overwrite(const char *dir, const char *name,
 
 /* Enables O_DIRECT if the file system supports it, and succeeds either way. The log is synced with
  * or without it. */
-__attribute__((used)) int on_set_direct(int fd)
+[[gnu::used]] int on_set_direct(int fd)
 {
     (void)real_set_direct(fd);
     return 0;

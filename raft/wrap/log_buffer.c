@@ -22,8 +22,8 @@ int real_append(struct segment_buffer *buffer, const struct raft_entry entries[]
 
 /* Keeps half of the buffer free before each append. Libraft then enlarges it only for entries that
  * are longer than all before them together, so the work is linear in the length of the write. */
-__attribute__((used)) int on_append(struct segment_buffer *buffer,
-                                    const struct raft_entry entries[], unsigned count)
+[[gnu::used]] int on_append(struct segment_buffer *buffer, const struct raft_entry entries[],
+                            unsigned count)
 {
     size_t len = buffer->arena.len;
     if (buffer->used_len > len / 2) {

@@ -79,7 +79,7 @@ void log_memory_turn(uint64_t now_ns, uint64_t retained_ns)
     }
 }
 
-__attribute__((used)) int on_entry_copy(const struct raft_entry *entry, struct raft_entry *out_copy)
+[[gnu::used]] int on_entry_copy(const struct raft_entry *entry, struct raft_entry *out_copy)
 {
     uint8_t *bytes = allocate(entry->buf.len);
     if (bytes == nullptr) {

@@ -79,7 +79,7 @@ static void note_result(const struct iocb *request, int64_t result);
  * it through on_getevents(). `obj` is 0 if there is none. */
 static thread_local struct io_event written;
 
-__attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
+[[gnu::used]] int on_setup(unsigned capacity, aio_context_t *out_id)
 {
     struct write_context *context = calloc(1, sizeof *context);
     if (context == nullptr) {
@@ -95,7 +95,7 @@ __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
 /* Replaces libraft's call that destroys an AIO context: frees the write_context that imitates one.
  * It first waits for a pending write, because the caller may reuse the write's buffer
  * afterwards. */
-__attribute__((used)) int on_destroy(aio_context_t id)
+[[gnu::used]] int on_destroy(aio_context_t id)
 {
     struct write_context *context = (struct write_context *)(uintptr_t)id;
     struct io_uring_cqe *done = nullptr;
@@ -109,7 +109,7 @@ __attribute__((used)) int on_destroy(aio_context_t id)
     return 0;
 }
 
-__attribute__((used)) int on_submit(aio_context_t id, long count, struct iocb **requests)
+[[gnu::used]] int on_submit(aio_context_t id, long count, struct iocb **requests)
 {
     (void)count; /* always one */
     struct write_context *context = (struct write_context *)(uintptr_t)id;
@@ -121,8 +121,8 @@ __attribute__((used)) int on_submit(aio_context_t id, long count, struct iocb **
     return 0;
 }
 
-__attribute__((used)) int on_getevents(aio_context_t id, long count_min, long count_max,
-                                       struct io_event *out_events, struct timespec *timeout)
+[[gnu::used]] int on_getevents(aio_context_t id, long count_min, long count_max,
+                               struct io_event *out_events, struct timespec *timeout)
 {
     (void)count_min; /* always one event, without a timeout */
     (void)count_max;

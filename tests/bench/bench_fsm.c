@@ -36,7 +36,7 @@
 #define ENTRY_MS 5u /* cluster time between two entries */
 #define SLICE_LEN ((size_t)32 * 1024)
 
-#define STEP __attribute__((noinline))
+#define STEP [[gnu::noinline]]
 
 struct bench {
     struct fsm *fsm;
@@ -62,7 +62,7 @@ struct bench {
     struct keyed_outcome outcomes[KEYS_OF_MANY];
 };
 
-static STEP void step_make(struct bench *bench, const struct command *commands, uint32_t count)
+STEP static void step_make(struct bench *bench, const struct command *commands, uint32_t count)
 {
     buf_clear(&bench->body);
     for (uint32_t i = 0; i < count; i++) {
@@ -70,7 +70,7 @@ static STEP void step_make(struct bench *bench, const struct command *commands, 
     }
 }
 
-static STEP void step_close(struct bench *bench, uint32_t count)
+STEP static void step_close(struct bench *bench, uint32_t count)
 {
     buf_clear(&bench->entry);
     const struct entry_body body = {
@@ -81,12 +81,12 @@ static STEP void step_close(struct bench *bench, uint32_t count)
     entry_encode(bench->clock_ms, &body, &bench->entry);
 }
 
-static STEP void step_sum(struct bench *bench)
+STEP static void step_sum(struct bench *bench)
 {
     bench->crc = crc32_raft(bench->crc, bench->entry.base, bench->entry.len);
 }
 
-static STEP void step_decode(struct bench *bench, struct entry *out_entry)
+STEP static void step_decode(struct bench *bench, struct entry *out_entry)
 {
     uint32_t version = 0;
     CHECK(entry_decode(bench->commands, buf_slice(&bench->entry), out_entry, &version) ==
@@ -101,17 +101,17 @@ static void on_result(void *ctx, uint32_t place, struct slice result)
     buf_append(&bench->result, result.base, result.len);
 }
 
-static STEP void step_apply(struct bench *bench, const struct entry *entry)
+STEP static void step_apply(struct bench *bench, const struct entry *entry)
 {
     fsm_apply(bench->fsm, ++bench->index, entry, on_result, bench);
 }
 
-static STEP void step_answer(struct bench *bench, struct result *out_result)
+STEP static void step_answer(struct bench *bench, struct result *out_result)
 {
     CHECK(result_decode(bench->results, buf_slice(&bench->result), out_result) == STATUS_OK);
 }
 
-static STEP void step_reply(struct bench *bench, const struct result *result)
+STEP static void step_reply(struct bench *bench, const struct result *result)
 {
     for (uint32_t i = 0; i < result->outcome_count; i++) {
         bench->outcomes[i] = (struct keyed_outcome){.outcome = result->outcomes[i]};
@@ -124,7 +124,7 @@ static STEP void step_reply(struct bench *bench, const struct result *result)
     proto_encode_reply(&reply, &bench->reply);
 }
 
-static STEP void step_hear(struct bench *bench)
+STEP static void step_hear(struct bench *bench)
 {
     struct proto_reply reply;
     CHECK(proto_decode_reply(bench->replies, buf_slice(&bench->reply), bench->method, &reply) ==
@@ -209,17 +209,17 @@ static void play_one(struct bench *bench, enum op_kind kind, enum outcome_kind e
     }
 }
 
-static STEP struct snapshot_writer *step_begin(struct bench *bench, struct buf *out)
+STEP static struct snapshot_writer *step_begin(struct bench *bench, struct buf *out)
 {
     return snapshot_writer_create(bench->fsm, out);
 }
 
-static STEP bool step_slice(struct snapshot_writer *writer)
+STEP static bool step_slice(struct snapshot_writer *writer)
 {
     return snapshot_writer_step(writer, SLICE_LEN);
 }
 
-static STEP struct fsm *step_load(struct slice bytes)
+STEP static struct fsm *step_load(struct slice bytes)
 {
     static const struct hash_key hash_key;
     struct fsm *fsm = nullptr;

@@ -133,7 +133,7 @@ static void take_steps(uint64_t count)
 
 /* --- lives ------------------------------------------------------------------------------------ */
 
-static _Noreturn void on_kill(void)
+[[noreturn]] static void on_kill(void)
 {
     say("is killed");
     world->events[life.started ? EVENT_KILL : EVENT_KILL_IN_START]++;

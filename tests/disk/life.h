@@ -11,6 +11,6 @@ struct life_plan {
 void life_reset(void);
 
 /* Plays a life in this process, and exits. Any status but 0 fails the seed. */
-_Noreturn void life_play(struct life_plan plan);
+[[noreturn]] void life_play(struct life_plan plan);
 
 #endif

@@ -55,7 +55,7 @@ static char attic[sizeof world->dir];
 
 /* The parent frees memory in each seed, and a large quarantine would slow each fork. */
 const char *__asan_default_options(void);
-__attribute__((visibility("default"))) const char *__asan_default_options(void)
+[[gnu::visibility("default")]] const char *__asan_default_options(void)
 {
     return "quarantine_size_mb=4:malloc_context_size=8";
 }

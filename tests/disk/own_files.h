@@ -12,7 +12,7 @@ void own_files_reset(void);
 
 /* Checks the identity and the marks of a disk that was just opened. A new node stores its identity.
  */
-NODISCARD enum status own_files_start(struct disk *disk, struct disk_detail *out_detail);
+[[nodiscard]] enum status own_files_start(struct disk *disk, struct disk_detail *out_detail);
 
 /* Sets or clears a mark in the background. */
 void own_files_change_mark(struct disk *disk);

@@ -75,10 +75,10 @@ const char *base_name(const char *path);
 void path_of(int fd, char out_path[PATH_MAX]);
 
 /* Prints a line of the trace, if the run is verbose. */
-__attribute__((format(printf, 1, 2))) void say(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void say(const char *format, ...);
 
 /* Fails the seed and ends the life, unless `holds`. The text names the failure. */
-__attribute__((format(printf, 2, 3))) void expect(bool holds, const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void expect(bool holds, const char *format, ...);
 
 /* Defines on_NAME, to which the linker sends all calls of NAME (`--wrap`, CMakeLists.txt), and
  * declares the original as real_NAME. */

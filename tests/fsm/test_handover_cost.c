@@ -16,14 +16,14 @@ static uint64_t calls;
 void __cyg_profile_func_enter(void *function, void *site);
 void __cyg_profile_func_exit(void *function, void *site);
 
-__attribute__((no_instrument_function)) void __cyg_profile_func_enter(void *function, void *site)
+[[gnu::no_instrument_function]] void __cyg_profile_func_enter(void *function, void *site)
 {
     (void)function;
     (void)site;
     calls++;
 }
 
-__attribute__((no_instrument_function)) void __cyg_profile_func_exit(void *function, void *site)
+[[gnu::no_instrument_function]] void __cyg_profile_func_exit(void *function, void *site)
 {
     (void)function;
     (void)site;

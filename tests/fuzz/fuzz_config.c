@@ -46,7 +46,7 @@ static void check_secret(struct slice file)
     config_secret_deinit(&secret);
 }
 
-__attribute__((used)) const char *known_leaks(void)
+[[gnu::used]] const char *known_leaks(void)
 {
     return "leak:libconfig";
 }

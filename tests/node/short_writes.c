@@ -25,7 +25,7 @@ void short_writes_break(void)
     error_when_full = EPIPE;
 }
 
-__attribute__((visibility("default"))) ssize_t writev(int fd, const struct iovec *iovec, int count)
+[[gnu::visibility("default")]] ssize_t writev(int fd, const struct iovec *iovec, int count)
 {
     struct stat file;
     if (room_len == SIZE_MAX || fstat(fd, &file) != 0 || !S_ISSOCK(file.st_mode)) {
@@ -50,7 +50,7 @@ __attribute__((visibility("default"))) ssize_t writev(int fd, const struct iovec
     return total > 0 ? total : -1;
 }
 
-__attribute__((visibility("default"))) ssize_t write(int fd, const void *buf, size_t n)
+[[gnu::visibility("default")]] ssize_t write(int fd, const void *buf, size_t n)
 {
     return writev(fd, &(struct iovec){.iov_base = (void *)(uintptr_t)buf, .iov_len = n}, 1);
 }

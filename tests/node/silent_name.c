@@ -11,15 +11,14 @@ static struct {
     sem_t answered;
 } silent;
 
-__attribute__((constructor)) static void prepare(void)
+[[gnu::constructor]] static void prepare(void)
 {
     (void)sem_init(&silent.asked, 0, 0);
     (void)sem_init(&silent.answered, 0, 0);
 }
 
-__attribute__((visibility("default"))) int getaddrinfo(const char *name, const char *service,
-                                                       const struct addrinfo *req,
-                                                       struct addrinfo **pai)
+[[gnu::visibility("default")]] int getaddrinfo(const char *name, const char *service,
+                                               const struct addrinfo *req, struct addrinfo **pai)
 {
     int (*next)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = nullptr;
     if (name != nullptr && strcmp(name, SILENT_NAME) == 0) {

@@ -23,7 +23,7 @@ static void on_crash(int number)
     _exit(EXIT_HANDLED);
 }
 
-__attribute__((no_sanitize("undefined"))) static void write_to_null(void)
+[[gnu::no_sanitize("undefined")]] static void write_to_null(void)
 {
     static int *volatile nowhere;
     *nowhere = 1; /* NOLINT(clang-analyzer-core.NullDereference) */

@@ -37,13 +37,13 @@ static void pause_ms(int ms)
 }
 
 /* Replaces the call in which libuv sleeps, to hold the node's thread there. */
-__attribute__((visibility("default"))) int epoll_wait(int fd, struct epoll_event *events,
-                                                      int maxevents, int timeout)
+[[gnu::visibility("default")]] int epoll_wait(int fd, struct epoll_event *events, int maxevents,
+                                              int timeout)
 {
     return epoll_pwait(fd, events, maxevents, timeout, nullptr);
 }
 
-__attribute__((visibility("default"))) int
+[[gnu::visibility("default")]] int
 epoll_pwait(int fd, struct epoll_event *events, int maxevents, int timeout, const sigset_t *ss)
 {
     while (atomic_load(&is_loop_held)) {

@@ -8,7 +8,7 @@
 #ifdef __SANITIZE_THREAD__
 /* libraft composes the texts of errors in memory that all its instances share: at worst one is
  * garbled. */
-__attribute__((visibility("default"))) const char *__tsan_default_suppressions(void);
+[[gnu::visibility("default")]] const char *__tsan_default_suppressions(void);
 const char *__tsan_default_suppressions(void)
 {
     return "race:^_msg\n";
@@ -16,7 +16,7 @@ const char *__tsan_default_suppressions(void)
 
 /* libuv closes files past the C library, so that the next one of the same number, perhaps another
  * thread's, would seem to be the old one. */
-__attribute__((visibility("default"))) long syscall(long number, ...)
+[[gnu::visibility("default")]] long syscall(long number, ...)
 {
     long values[6];
     va_list arguments;

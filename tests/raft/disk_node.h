@@ -20,12 +20,12 @@ struct disk_node {
 };
 
 /* As configured, but for the loop and a small reserve. */
-NODISCARD enum status disk_node_open_with(struct disk_node *node,
-                                          const struct replica_config *config);
+[[nodiscard]] enum status disk_node_open_with(struct disk_node *node,
+                                              const struct replica_config *config);
 
 /* `token_floor`: what the wall clock gives; 0: it is of no use. */
-NODISCARD enum status disk_node_open_at(struct disk_node *node, const char *dir,
-                                        uint64_t token_floor);
+[[nodiscard]] enum status disk_node_open_at(struct disk_node *node, const char *dir,
+                                            uint64_t token_floor);
 
 /* In order, and nothing may be left: no handle, no memory. */
 void disk_node_close(struct disk_node *node);

@@ -11,7 +11,7 @@ TOKEN = re.compile(
 DIRECTIVE = re.compile(r"^[ \t]*#(?:\\\n|[^\n])*", re.MULTILINE)
 INCLUDE = re.compile(r"^[ \t]*#[ \t]*include[ \t]+([<\"])([^>\"]+)[>\"]", re.MULTILINE)
 NAME_BEFORE_PAREN = re.compile(r"([A-Za-z_]\w*)\s*\(")
-ATTRIBUTE = re.compile(r"__attribute__\s*\(\(.*?\)\)", re.DOTALL)
+ATTRIBUTE = re.compile(r"\[\[.*?\]\]|__attribute__\s*\(\(.*?\)\)", re.DOTALL)
 NO_FUNCTION = {"if", "for", "while", "switch", "do", "else", "return", "sizeof", "static_assert"}
 
 

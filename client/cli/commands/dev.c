@@ -609,7 +609,7 @@ static void choose_port(const char *path, const char *ip, unsigned usual,
 
 /* Runs in the child: detaches from the terminal, redirects output to the log, and executes
  * tenured. */
-__attribute__((noreturn)) static void node_run(const struct dev *dev, const struct dev_node *node)
+[[noreturn]] static void node_run(const struct dev *dev, const struct dev_node *node)
 {
     (void)setsid();
     (void)signal(SIGPIPE, SIG_DFL);

@@ -49,6 +49,6 @@ pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd);
 
 /* The main function of the process that watches a lease and reports its loss. main() calls it if
  * argv[0] is LOSS_WATCH_NAME. */
-__attribute__((noreturn)) void loss_watch_run(void);
+[[noreturn]] void loss_watch_run(void);
 
 #endif

@@ -9,7 +9,7 @@
  * and never merges it with one from another sender. */
 #define SIGNAL_END SIGRTMAX
 
-__attribute__((noreturn)) static void report_signals(pid_t parent)
+[[noreturn]] static void report_signals(pid_t parent)
 {
     const int numbers[] = {SIGINT, SIGQUIT, SIGHUP, SIGTTIN, SIGTTOU, SIGNAL_END};
     sigset_t signals;

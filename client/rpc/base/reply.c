@@ -51,8 +51,7 @@ static void fill_description(struct arena *arena, const struct proto_reply *from
                              struct tenure_description *to);
 static void fill_share(struct arena *arena, const struct share_view *from, uint64_t clock_ms,
                        struct tenure_share *to);
-static void put(char *to, size_t size, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] static void put(char *to, size_t size, const char *format, ...);
 
 const char *tenure_error_name(enum tenure_error error)
 {

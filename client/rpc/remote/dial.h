@@ -60,8 +60,8 @@ struct dial_result {
  * none) is readable; it may then be called again. Any other status is final: OK with *out_result;
  * DENIED for a wrong token, or if no node's certificate is trusted; INCOMPATIBLE if every node is
  * of another cluster or answers INCOMPATIBLE; OVERLOADED; or NOT_CONNECTED. */
-NODISCARD enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrupt_fds[2],
-                               struct dial_result *out_result);
+[[nodiscard]] enum status dial_run(struct dial *dial, uint64_t deadline_ns,
+                                   const int interrupt_fds[2], struct dial_result *out_result);
 
 /* Returns how many connections the search has begun to open so far. A name that has no address
  * counts as one. */

@@ -49,15 +49,16 @@ struct remote_need {
 /* Opens a connection to the client's node, or else to another, once it is the caller's turn
  * (search_queue.h). Returns OK, a status of dial_run() other than DEADLINE, INVALID if the token
  * file cannot be used, or HINDERED if OpenSSL cannot. remote_explain() then says why. */
-NODISCARD enum status remote_connect(struct remote *remote, const struct remote_need *need,
-                                     int *out_conn);
+[[nodiscard]] enum status remote_connect(struct remote *remote, const struct remote_need *need,
+                                         int *out_conn);
 void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN]);
 
 /* Decides whether an idle connection can carry a call. If its node is in doubt, this waits until
  * that node or another has answered. Returns OK; DEADLINE if none has, and the connection should be
  * kept for later; or NOT_CONNECTED if it is broken, or the client has moved on from its node or
  * token, or should look for a node that has a leader. */
-NODISCARD enum status remote_reuse(struct remote *remote, int conn, const struct remote_need *need);
+[[nodiscard]] enum status remote_reuse(struct remote *remote, int conn,
+                                       const struct remote_need *need);
 
 /* Gives an idle connection to a thread that waits in remote_connect(). Returns false, and leaves it
  * with the caller, if there is none or the connection is in doubt.
@@ -101,8 +102,8 @@ bool remote_must_close(struct remote *remote);
 
 /* Closes the client's old channel through `conn`, if it has one. After a status other than OK,
  * only remote_reuse() can tell whether `conn` still works. */
-NODISCARD enum status remote_close_channel(struct remote *remote, int conn, uint64_t deadline_ns,
-                                           int cancel_fd);
+[[nodiscard]] enum status remote_close_channel(struct remote *remote, int conn,
+                                               uint64_t deadline_ns, int cancel_fd);
 
 /* Appends the request to `out`, as it is to be sent on `conn` now. */
 void remote_call_encode(struct remote *remote, struct remote_call *call, int conn,

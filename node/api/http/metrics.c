@@ -34,8 +34,7 @@ static bool ends_with(struct slice text, const char *end);
 static void format_histogram(const struct field_histogram *histogram, struct buf *out);
 static void format_head(const char *name, const char *type, struct buf *out);
 static struct seconds seconds_of(uint64_t ns);
-__attribute__((format(printf, 2, 3))) static void append_line(struct buf *out, const char *format,
-                                                              ...);
+[[gnu::format(printf, 2, 3)]] static void append_line(struct buf *out, const char *format, ...);
 
 void metrics_add_route(struct http *http, struct service_node *node)
 {

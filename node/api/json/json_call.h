@@ -139,7 +139,8 @@ bool json_read_order_defer(struct json_call *call);
 void json_stream_watch(struct json_call *call);
 
 /* Takes the lease that an `observe` call has read. Fails if the key cannot be watched. */
-NODISCARD enum status json_stream_observe(struct json_call *call, const struct proto_reply *reply);
+[[nodiscard]] enum status json_stream_observe(struct json_call *call,
+                                              const struct proto_reply *reply);
 
 /* Sends `json` as the last event of an open stream. */
 void json_stream_end(struct json_call *call, struct slice json);

@@ -23,9 +23,9 @@ void json_query_resume(struct json_query *query, struct slice from);
 
 /* Append the message that calls `method` to `out`, or return INVALID. The first one also frees what
  * the query holds. */
-NODISCARD enum status json_request_of_query(enum proto_method method, struct json_query *query,
-                                            struct buf *out, struct violation *out_violation);
-NODISCARD enum status json_request_of_body(enum proto_method method, struct slice body,
-                                           struct buf *out, struct violation *out_violation);
+[[nodiscard]] enum status json_request_of_query(enum proto_method method, struct json_query *query,
+                                                struct buf *out, struct violation *out_violation);
+[[nodiscard]] enum status json_request_of_body(enum proto_method method, struct slice body,
+                                               struct buf *out, struct violation *out_violation);
 
 #endif

@@ -19,7 +19,7 @@ uint32_t api_peer_overflow_uid(void);
 /* Reads the credentials of the client on `fd`, a connection accepted at the socket file `path`. A
  * client reported as `overflow_uid` gets API_PEER_UID_UNKNOWN, unless it is known to run as the
  * same user as this process. Returns false if the kernel gives no credentials. */
-NODISCARD bool api_peer_read(int fd, const char *path, uint32_t overflow_uid,
-                             struct api_peer *out_peer);
+[[nodiscard]] bool api_peer_read(int fd, const char *path, uint32_t overflow_uid,
+                                 struct api_peer *out_peer);
 
 #endif

@@ -10,8 +10,9 @@ struct policy_sync;
 #define POLICY_TEXT_ROW_LEN 6u /* fields in each row of a policy's table */
 
 /* Appends the encoded change that an `access_change` request asks for. Returns OK or INVALID. */
-NODISCARD enum status policy_text_parse(const struct proto_request *request, struct buf *out_change,
-                                        struct violation *out_violation);
+[[nodiscard]] enum status policy_text_parse(const struct proto_request *request,
+                                            struct buf *out_change,
+                                            struct violation *out_violation);
 
 /* Appends the rows of the whole policy, or only those about `caller` unless that is NULL. */
 void policy_text_rows(const struct policy_sync *sync, const struct caller *caller,

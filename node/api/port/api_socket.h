@@ -56,13 +56,13 @@ struct api_socket {
 /* Creates the socket file and listens on it. Returns STATUS_INVALID if the path cannot be used,
  * STATUS_IN_USE if another process listens there, or STATUS_IO, each with a message in `out_why`. A
  * failure leaves no file behind. */
-NODISCARD enum status api_socket_bind(const struct api_socket_config *config,
-                                      struct api_socket *out_socket, char *out_why);
+[[nodiscard]] enum status api_socket_bind(const struct api_socket_config *config,
+                                          struct api_socket *out_socket, char *out_why);
 
 /* Reports the errors that api_socket_bind() would report, without changing any file. Returns
  * STATUS_IN_USE only if nothing else is wrong. Returns STATUS_DENIED in place of STATUS_IO if only
  * a process with another group could write to the directory, or give the socket its group. */
-NODISCARD enum status api_socket_check(const struct api_socket_config *config, char *out_why);
+[[nodiscard]] enum status api_socket_check(const struct api_socket_config *config, char *out_why);
 
 /* Checks that the path still leads to this socket, and binds a new socket there if it does not.
  * Call it every API_SOCKET_LOOK_NS. A missing directory is created with its former mode and group.

@@ -12,7 +12,7 @@
 /* Binds a TCP socket to *address and listens. If the port is 0, stores the port that the kernel
  * picked in *address. On failure returns STATUS_IN_USE or STATUS_IO with the message "cannot listen
  * for PURPOSE on ..." in `out_why`. */
-NODISCARD enum status listener_open(struct address *address, int backlog, const char *purpose,
-                                    char out_why[LISTENER_WHY_LEN], int *out_fd);
+[[nodiscard]] enum status listener_open(struct address *address, int backlog, const char *purpose,
+                                        char out_why[LISTENER_WHY_LEN], int *out_fd);
 
 #endif

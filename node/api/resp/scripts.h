@@ -35,8 +35,8 @@ struct resp_scripts {
 /* Parses the value of --redis-scripts, which may be empty: a list `SHA1=ROW,...` that maps the
  * digests of Lua scripts to the names of built-in behaviours. Returns false, with a message in
  * `out_why`, if it is invalid. */
-NODISCARD bool resp_scripts_read(struct slice text, struct resp_scripts *out_scripts,
-                                 char out_why[RESP_SCRIPTS_WHY_LEN]);
+[[nodiscard]] bool resp_scripts_read(struct slice text, struct resp_scripts *out_scripts,
+                                     char out_why[RESP_SCRIPTS_WHY_LEN]);
 
 /* Returns the behaviour of the built-in or added script with this SHA-1, given in upper- or
  * lower-case hex. Returns NULL if the script is unknown. */
@@ -45,16 +45,17 @@ const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, str
 bool resp_scripts_built_in(struct slice digest);
 
 /* Copies a SHA-1 in lower case, with a NUL. Returns false if `text` is not 40 hex digits. */
-NODISCARD bool resp_digest_read(struct slice text, char out_digest[RESP_DIGEST_LEN + 1]);
+[[nodiscard]] bool resp_digest_read(struct slice text, char out_digest[RESP_DIGEST_LEN + 1]);
 
 /* Parses the arguments of an EVAL or EVALSHA for `row` into *action, whose database stays. Returns
  * NULL, or a static error reply if the row cannot take them. */
-NODISCARD const char *resp_row_parse(const struct resp_row *row, const struct resp_command *command,
-                                     struct resp_action *action);
+[[nodiscard]] const char *resp_row_parse(const struct resp_row *row,
+                                         const struct resp_command *command,
+                                         struct resp_action *action);
 
 /* Parses a TTL in units of `unit_ms` into *action. Returns false if it is no lock's TTL. One below
  * the minimum is raised. One above the maximum is not shortened, since a lock must not end early.
  */
-NODISCARD bool resp_ttl_parse(struct slice arg, uint64_t unit_ms, struct resp_action *action);
+[[nodiscard]] bool resp_ttl_parse(struct slice arg, uint64_t unit_ms, struct resp_action *action);
 
 #endif

@@ -60,14 +60,15 @@ void resp_transaction_multi(struct resp_transaction *transaction);
 
 /* Adds a command of string_key.h, and `key` as string_command_key() found it, or an absent slice.
  * Returns NULL, or else a static error reply, and then nothing was added. */
-NODISCARD const char *resp_transaction_add(struct resp_transaction *transaction, uint32_t database,
-                                           struct slice key, const struct resp_command *command);
+[[nodiscard]] const char *resp_transaction_add(struct resp_transaction *transaction,
+                                               uint32_t database, struct slice key,
+                                               const struct resp_command *command);
 
 /* Likewise adds EVAL, EVALSHA or a read-only form. `text` is the script of an EVALSHA if the node
  * has it, and otherwise absent. */
-NODISCARD const char *resp_transaction_add_script(struct resp_transaction *transaction,
-                                                  uint32_t database, struct slice text,
-                                                  const struct resp_command *command);
+[[nodiscard]] const char *resp_transaction_add_script(struct resp_transaction *transaction,
+                                                      uint32_t database, struct slice text,
+                                                      const struct resp_command *command);
 
 /* Runs the queued commands, of which none may be a script, on `key`, and appends their replies. */
 void resp_transaction_run(const struct resp_transaction *transaction, struct string_key *key,
@@ -75,8 +76,8 @@ void resp_transaction_run(const struct resp_transaction *transaction, struct str
 
 /* Starts to watch a key, which the caller must then read. Returns false, and makes the next EXEC
  * fail, if another key is watched already. */
-NODISCARD bool resp_transaction_watch(struct resp_transaction *transaction, uint32_t database,
-                                      struct slice key);
+[[nodiscard]] bool resp_transaction_watch(struct resp_transaction *transaction, uint32_t database,
+                                          struct slice key);
 
 /* Must be called with each read of a key that this connection makes, and with `version` NULL for
  * each write that may have been done. A change of the watched key makes the next EXEC fail. */

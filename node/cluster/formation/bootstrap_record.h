@@ -68,13 +68,13 @@ void bootstrap_record_question_encode(const struct bootstrap_record_question *qu
 void bootstrap_record_report_encode(const struct bootstrap_record_report *report, struct buf *out);
 
 /* The decoders return STATUS_MALFORMED for invalid input, including another format version. */
-NODISCARD enum status bootstrap_record_file_decode(struct slice bytes,
-                                                   struct bootstrap_record *out_record);
-NODISCARD enum status
+[[nodiscard]] enum status bootstrap_record_file_decode(struct slice bytes,
+                                                       struct bootstrap_record *out_record);
+[[nodiscard]] enum status
 bootstrap_record_question_decode(struct slice bytes,
                                  struct bootstrap_record_question *out_question);
-NODISCARD enum status bootstrap_record_report_decode(struct slice bytes,
-                                                     struct bootstrap_record_report *out_report);
+[[nodiscard]] enum status
+bootstrap_record_report_decode(struct slice bytes, struct bootstrap_record_report *out_report);
 
 /* Returns the record's cluster id and the ids of its initial voters, which is all that
  * bootstrap_next() needs to choose the next step. */

@@ -17,8 +17,8 @@ void bootstrap_store_destroy(struct bootstrap_store *store);
  * a member deletes it instead. An empty node without a record generates a new key, since the old
  * key may belong to a voter whose log is lost. Call it after keyring_open(). On failure, writes the
  * reason to `out_why`. */
-NODISCARD enum status bootstrap_store_open(struct bootstrap_store *store, char *out_why,
-                                           size_t why_len);
+[[nodiscard]] enum status bootstrap_store_open(struct bootstrap_store *store, char *out_why,
+                                               size_t why_len);
 
 /* Returns the bootstrap record (a new cluster's id, initial voters and credentials) on this node's
  * disk. Its `count` of voters is 0 if there is none. */

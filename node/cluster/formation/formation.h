@@ -27,12 +27,14 @@ const struct tls_secret *formation_secret(const struct formation *formation);
 
 /* Reads the bootstrap secret from its file, and writes no file. On failure returns INVALID and
  * writes the reason to `out_why`. */
-NODISCARD enum status formation_check(struct formation *formation, char *out_why, size_t why_len);
+[[nodiscard]] enum status formation_check(struct formation *formation, char *out_why,
+                                          size_t why_len);
 
 /* Reads the stored bootstrap record and, if this node is in no cluster, begins to ask the nodes of
  * --join for their state. Call it after formation_check() and keyring_open(). On failure, writes
  * the reason to `out_why`. */
-NODISCARD enum status formation_open(struct formation *formation, char *out_why, size_t why_len);
+[[nodiscard]] enum status formation_open(struct formation *formation, char *out_why,
+                                         size_t why_len);
 
 /* Replaces the bootstrap secret with the one in a file's contents. Returns NULL, or why that is
  * invalid. Call it after formation_open(). */

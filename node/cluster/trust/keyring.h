@@ -16,12 +16,12 @@ void keyring_destroy(struct keyring *keyring);
 
 /* Reads the file `credentials`, and validates it for the node that `view` describes. Writes no
  * file. On failure, writes the reason to `out_why`. */
-NODISCARD enum status keyring_load(struct keyring *keyring, const struct replica_view *view,
-                                   char *out_why, size_t why_len);
+[[nodiscard]] enum status keyring_load(struct keyring *keyring, const struct replica_view *view,
+                                       char *out_why, size_t why_len);
 
 /* Calls keyring_load(), and puts the credentials to use. Call it once, after the replica and the
  * links are open. */
-NODISCARD enum status keyring_open(struct keyring *keyring, char *out_why, size_t why_len);
+[[nodiscard]] enum status keyring_open(struct keyring *keyring, char *out_why, size_t why_len);
 
 /* Returns the writer of the file `credentials`, or NULL before keyring_open(). The keyring's owner
  * closes it. */
@@ -48,16 +48,16 @@ bool keyring_lacks_certificate(const struct keyring *keyring);
 /* Creates and saves the credentials of a new cluster, with the given CA or, if that is empty, a new
  * one. `random` begins with the cluster id, whose first 8 bytes are overwritten with the node id.
  * On failure returns NO_TLS, INVALID or IO, with the reason in *out_detail. */
-NODISCARD enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert,
-                                        struct slice ca_key, uint8_t random[40],
-                                        const char **out_detail);
+[[nodiscard]] enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert,
+                                            struct slice ca_key, uint8_t random[40],
+                                            const char **out_detail);
 
 /* Appends, in PEM, the root by which clients recognise the cluster (root.h), for a new token's
  * file. Returns NO_TLS if the cluster runs in plaintext and so has no root. Returns HINDERED on a
  * spare, and during a CA rotation that may yet change the root. *out_detail is then a static string
  * with the reason. */
-NODISCARD enum status keyring_write_root(const struct keyring *keyring, struct buf *out_root,
-                                         const char **out_detail);
+[[nodiscard]] enum status keyring_write_root(const struct keyring *keyring, struct buf *out_root,
+                                             const char **out_detail);
 
 /* Returns this node's certificate from that root, valid until the next call. Returns NULL on a
  * spare, in a plaintext cluster, and before the node is in a cluster. It is cheap enough to call

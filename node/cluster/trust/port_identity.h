@@ -9,9 +9,9 @@
 #include "node/net/tls/root.h"
 
 /* Appends the root in PEM; see keyring_write_root(). */
-NODISCARD enum status port_identity_write_root(const struct context *context,
-                                               const struct credentials *credentials,
-                                               struct buf *out_root, const char **out_detail);
+[[nodiscard]] enum status port_identity_write_root(const struct context *context,
+                                                   const struct credentials *credentials,
+                                                   struct buf *out_root, const char **out_detail);
 
 /* Brings `leaf`, which starts zeroed, up to date. Returns false if this node cannot sign with the
  * root. Costs little unless something has changed. */

@@ -45,14 +45,15 @@ void memory_control_turn(struct memory_control *control, bool may_propose);
 /* Returns OK if the operation may be proposed, BUSY while room is being made for it, and otherwise
  * LIMIT. With OK it fills in the claim, for memory_control_release() when the proposal has ended.
  */
-NODISCARD enum status memory_control_admit(struct memory_control *control, const struct op *op,
-                                           struct memory_claim *out_claim);
+[[nodiscard]] enum status memory_control_admit(struct memory_control *control, const struct op *op,
+                                               struct memory_claim *out_claim);
 void memory_control_release(struct memory_control *control, struct memory_claim *claim);
 
 /* Proposes an admitted operation as replica_propose() does. If it ends a lease whose owner has too
  * many departures, that owner also forgets some. */
-NODISCARD enum status memory_control_propose(struct memory_control *control, const struct op *op,
-                                             const struct replica_command *command);
+[[nodiscard]] enum status memory_control_propose(struct memory_control *control,
+                                                 const struct op *op,
+                                                 const struct replica_command *command);
 
 /* Returns the `detail` of a refusal for want of memory. It is valid until the next call. */
 struct slice memory_control_explain(struct memory_control *control);

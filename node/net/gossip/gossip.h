@@ -60,9 +60,9 @@ struct gossip_stats {
 
 /* Binds the UDP socket to `listen` (IP:PORT). Fails with STATUS_INVALID for a bad address,
  * STATUS_IN_USE or STATUS_IO, and writes the reason to `out_why` (GOSSIP_WHY_LEN bytes). */
-NODISCARD enum status gossip_open(struct loop *loop, const char *listen,
-                                  const struct gossip_callbacks *callbacks, char *out_why,
-                                  struct gossip **out_gossip);
+[[nodiscard]] enum status gossip_open(struct loop *loop, const char *listen,
+                                      const struct gossip_callbacks *callbacks, char *out_why,
+                                      struct gossip **out_gossip);
 
 /* Starts gossiping, once this node belongs to a cluster. Call it once, after gossip_open() and
  * before setting keys, members or links. Nothing is sent until gossip_set_keys(). */

@@ -116,11 +116,11 @@ bool packet_write_rumour(const struct rumour *rumour, struct buf *out);
 
 /* Reads a packet's header, which precedes the rumours. Returns STATUS_MALFORMED if it is
  * invalid. */
-NODISCARD enum status packet_read(struct mp_reader *reader, struct packet *out_packet);
+[[nodiscard]] enum status packet_read(struct mp_reader *reader, struct packet *out_packet);
 
 /* Reads the next rumour. Returns false at the end of the input, or if the rumour is malformed, in
  * which case reader->failed is set. */
-NODISCARD bool packet_read_rumour(struct mp_reader *reader, struct rumour *out_rumour);
+[[nodiscard]] bool packet_read_rumour(struct mp_reader *reader, struct rumour *out_rumour);
 
 /* Returns true if the rest of the input consists of valid rumours. Callers check this first, so
  * that no part of a truncated packet is applied. */

@@ -22,10 +22,10 @@
 /* Derives the secret key of the anchor (a key pair by which joining nodes recognise the cluster
  * across CA rotations) from the first private key in the PEM string `ca_key`. Returns false if the
  * string has no key. */
-NODISCARD bool anchor_derive(struct slice ca_key, uint8_t out_secret[ANCHOR_LEN]);
+[[nodiscard]] bool anchor_derive(struct slice ca_key, uint8_t out_secret[ANCHOR_LEN]);
 
 /* Computes the public key of the anchor (a key pair by which joining nodes recognise the cluster)
  * from its secret key. Returns false if OpenSSL's configuration has no Ed25519. */
-NODISCARD bool anchor_public_key(const uint8_t secret[ANCHOR_LEN], uint8_t out_key[ANCHOR_LEN]);
+[[nodiscard]] bool anchor_public_key(const uint8_t secret[ANCHOR_LEN], uint8_t out_key[ANCHOR_LEN]);
 
 #endif

@@ -41,8 +41,8 @@ void join_token_write(const struct join_token *token, struct buf *out);
 /* Parses a join token, ignoring whitespace around it. Returns STATUS_MALFORMED, or
  * STATUS_INCOMPATIBLE for a later version, each with a reason in *out_why that reveals nothing of
  * the secret. */
-NODISCARD enum status join_token_read(struct slice text, struct join_token *out_token,
-                                      struct certificate_why *out_why);
+[[nodiscard]] enum status join_token_read(struct slice text, struct join_token *out_token,
+                                          struct certificate_why *out_why);
 
 void join_token_draw_secret(uint8_t out_secret[JOIN_TOKEN_SECRET_LEN]);
 

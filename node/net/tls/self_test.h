@@ -13,6 +13,6 @@
 /* Tests OpenSSL by creating a key and certificates, as every node does, and if `sessions` is true
  * by running a TLS handshake in memory. Takes a few milliseconds and writes no file. On failure
  * returns false, and `out_why` names the reason, the configuration file and the remedy. */
-NODISCARD bool self_test_openssl(bool sessions, char out_why[SELF_TEST_WHY_LEN]);
+[[nodiscard]] bool self_test_openssl(bool sessions, char out_why[SELF_TEST_WHY_LEN]);
 
 #endif

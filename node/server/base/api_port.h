@@ -13,12 +13,14 @@
 struct api_port;
 
 /* Makes the checks of api_port_open(), and keeps nothing open. Returns OK if the port is off. */
-NODISCARD enum status api_port_check(const struct config *config, char out_why[API_PORT_WHY_LEN]);
+[[nodiscard]] enum status api_port_check(const struct config *config,
+                                         char out_why[API_PORT_WHY_LEN]);
 
 /* Makes `api` listen on the network. Call it only if --api is set. `descriptors` is the number of
  * file descriptors that its connections may use. On failure, writes the reason to `out_why`. */
-NODISCARD enum status api_port_open(struct cluster *cluster, struct api *api, uint32_t descriptors,
-                                    char out_why[API_PORT_WHY_LEN], struct api_port **out_port);
+[[nodiscard]] enum status api_port_open(struct cluster *cluster, struct api *api,
+                                        uint32_t descriptors, char out_why[API_PORT_WHY_LEN],
+                                        struct api_port **out_port);
 
 /* Frees the port, which may be NULL. The API must have closed. */
 void api_port_destroy(struct api_port *port);

@@ -8,9 +8,9 @@
 
 /* Opens the Redis port. Call it only if --redis is set, and after the dispatcher has been created.
  * On failure, writes the reason to `out_why`. */
-NODISCARD enum status redis_port_open(struct context *context, const struct service_node *node,
-                                      uint32_t connections_max, char out_why[RESP_WHY_LEN],
-                                      struct resp **out_resp);
+[[nodiscard]] enum status redis_port_open(struct context *context, const struct service_node *node,
+                                          uint32_t connections_max, char out_why[RESP_WHY_LEN],
+                                          struct resp **out_resp);
 
 /* Appends the Redis port's fields to the node's status; the next function does so for its metrics.
  * `resp` is NULL if the port is off. */

@@ -11,7 +11,7 @@ struct web;
 
 /* Checks the HTTP address, the password file and the certificate as web_open() would, and writes
  * the reason for a failure to `out_why`. Returns OK if the HTTP port is off. */
-NODISCARD enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN]);
+[[nodiscard]] enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN]);
 
 /* Where the routes get their answers. */
 struct web_sources {
@@ -21,9 +21,9 @@ struct web_sources {
 
 /* Opens the HTTP port and adds its routes. Call it only if --http is set, and after the dispatcher
  * has been created. On failure, writes the reason to `out_why`. */
-NODISCARD enum status web_open(struct cluster *cluster, const struct web_sources *sources,
-                               uint32_t descriptors_max, char out_why[HTTP_WHY_LEN],
-                               struct web **out_web);
+[[nodiscard]] enum status web_open(struct cluster *cluster, const struct web_sources *sources,
+                                   uint32_t descriptors_max, char out_why[HTTP_WHY_LEN],
+                                   struct web **out_web);
 
 /* Replaces the password with the one in a file's contents. Returns NULL, or why that is invalid. */
 const char *web_set_password(struct web *web, struct slice file);

@@ -79,8 +79,7 @@ static int tear_down(void **state)
 }
 
 /* In the child. */
-__attribute__((noreturn)) static void become(const char *const *args, enum sink sink, int out,
-                                             int err)
+[[noreturn]] static void become(const char *const *args, enum sink sink, int out, int err)
 {
     const char *argv[ARGS_MAX + 2] = {unit_build_path("tenure")};
     for (size_t i = 0; i < ARGS_MAX && args[i] != nullptr; i++) {

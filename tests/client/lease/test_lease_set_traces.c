@@ -63,8 +63,7 @@ struct player {
 
 /* --- words ------------------------------------------------------------------------------------ */
 
-__attribute__((format(printf, 2, 3))) static void say(struct player *player, const char *format,
-                                                      ...)
+[[gnu::format(printf, 2, 3)]] static void say(struct player *player, const char *format, ...)
 {
     va_list arguments;
     assert_true(player->output_count < TABLE_LEN);

@@ -54,7 +54,7 @@
 
 #include "tests/cluster/support/disk_journal.h"
 
-#define TRAP __attribute__((visibility("default")))
+#define TRAP [[gnu::visibility("default")]]
 
 /* The function of that name that would have been called, of the type of ours. */
 #define NEXT(name) (__extension__(typeof(&(name))) dlsym(RTLD_NEXT, #name))
@@ -155,7 +155,7 @@ static int open_report(const char *variable)
     return path == nullptr ? -1 : NEXT(open)(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
 }
 
-__attribute__((constructor)) static void read_environment(void)
+[[gnu::constructor]] static void read_environment(void)
 {
     folder = getenv("TRAP_FOLDER");
     switch_path = getenv("TRAP_SWITCH");

@@ -245,7 +245,7 @@ static void release_at_exit(void)
     }
 }
 
-__attribute__((destructor)) static void release_in_destructor(void)
+[[gnu::destructor]] static void release_in_destructor(void)
 {
     if (has_destructor) {
         release_at_exit();

@@ -11,7 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define SHIM __attribute__((visibility("default")))
+#define SHIM [[gnu::visibility("default")]]
 
 static int64_t shift_s(void)
 {

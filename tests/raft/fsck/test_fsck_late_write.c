@@ -14,7 +14,7 @@ int on_fallocate(int fd, int mode, off_t offset, off_t len) __asm__("__wrap_fall
 
 static struct check_bed *writing; /* the directory with a write under way, or NULL */
 
-__attribute__((used)) int on_fallocate(int fd, int mode, off_t offset, off_t len)
+[[gnu::used]] int on_fallocate(int fd, int mode, off_t offset, off_t len)
 {
     char link[32];
     char path[PATH_MAX] = "";

@@ -417,7 +417,7 @@ UNIT(test_guard__late_rejection_stops_no_follower_L10)
 /* --- older terms --------------------------------------------------------------------------- */
 
 /* Bytes that are no sensible index where libraft's locals will be. */
-__attribute__((noinline)) static void soil_the_stack(void)
+[[gnu::noinline]] static void soil_the_stack(void)
 {
     volatile uint8_t bytes[16384];
     for (size_t idx = 0; idx < sizeof(bytes); idx++) {

@@ -240,7 +240,7 @@ UNIT_WITH(test_recovery__a_survivor_goes_on_alone_with_its_leases, disk_node_mak
 }
 
 /* A shell does that best. */
-__attribute__((format(printf, 1, 2))) static void run(const char *format, ...)
+[[gnu::format(printf, 1, 2)]] static void run(const char *format, ...)
 {
     char command[768];
     va_list args;

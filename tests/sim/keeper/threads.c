@@ -14,10 +14,9 @@
 #define STACK_LEN   (64u * 1024u)
 
 /* The address sanitizer must know which stack is in use. Without it, these are NULL. */
-__attribute__((weak)) void __sanitizer_start_switch_fiber(void **saved, const void *stack,
-                                                          size_t len);
-__attribute__((weak)) void __sanitizer_finish_switch_fiber(void *saved, const void **out_stack,
-                                                           size_t *out_len);
+[[gnu::weak]] void __sanitizer_start_switch_fiber(void **saved, const void *stack, size_t len);
+[[gnu::weak]] void __sanitizer_finish_switch_fiber(void *saved, const void **out_stack,
+                                                   size_t *out_len);
 
 struct thread {
     jmp_buf place;

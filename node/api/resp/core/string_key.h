@@ -29,7 +29,7 @@ struct string_key {
 #define RESP_ERROR_NO_SCRIPT "NOSCRIPT No matching script. Please use EVAL."
 
 /* Parses a signed 64-bit number as strictly as Redis: no plus sign, space or leading zero. */
-NODISCARD bool string_parse_integer(struct slice text, int64_t *out_number);
+[[nodiscard]] bool string_parse_integer(struct slice text, int64_t *out_number);
 
 struct string_command;
 

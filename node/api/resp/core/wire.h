@@ -59,7 +59,7 @@ bool resp_is(struct slice arg, const char *word);
 
 /* Parses a decimal number with no sign and no leading zero, below 10^18. Returns false if `arg` is
  * anything else. */
-NODISCARD bool resp_number(struct slice arg, uint64_t *out_number);
+[[nodiscard]] bool resp_number(struct slice arg, uint64_t *out_number);
 
 /* The output buffer of one connection, and the version of RESP in which replies are encoded. */
 struct resp_writer {
@@ -87,7 +87,7 @@ void resp_put_push(struct resp_writer *writer, uint32_t count);
 
 /* Appends an error reply. The formatted string must begin with the error code, such as INVALID.
  * Bytes that are not printable ASCII become `?`. */
-__attribute__((format(printf, 2, 3))) void resp_put_error(struct resp_writer *writer,
-                                                          const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void resp_put_error(struct resp_writer *writer, const char *format,
+                                                  ...);
 
 #endif
