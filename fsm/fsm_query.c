@@ -462,9 +462,8 @@ static bool on_due_counted(void *ctx, struct expiry_node *node)
     return true;
 }
 
-static bool on_view(void *ctx, const struct lease_view *view)
+static bool on_view(void *ctx, const struct lease_view *)
 {
-    (void)view;
     uint64_t *count = ctx;
     (*count)++;
     return true;

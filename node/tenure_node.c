@@ -416,9 +416,8 @@ static void on_stuck(void *ctx, enum node_exit code)
 
 /* Shuts down the socket of one libuv handle, so that peers and clients in other processes notice
  * the node's failure at once. */
-static void hang_up(uv_handle_t *handle, void *arg)
+static void hang_up(uv_handle_t *handle, void *)
 {
-    (void)arg;
     uv_os_fd_t fd = -1;
     if (uv_fileno(handle, &fd) == 0) {
         (void)shutdown(fd, SHUT_RDWR); /* fails harmlessly if it is not a socket */

@@ -246,9 +246,8 @@ static void on_fork(void)
     atomic_store(&user_count, 0);
 }
 
-static void on_thread_end(void *unused)
+static void on_thread_end(void *)
 {
-    (void)unused;
     fork_lock_take(FORK_LOCK_OPENSSL);
     if (begin_use()) {
         OPENSSL_thread_stop();

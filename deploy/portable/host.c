@@ -27,10 +27,8 @@ long real_syscall(long number, ...) __asm__("__real_syscall");
 }
 
 /* Refuses to load OpenSSL's providers and engines, and Lua's modules. */
-void *host_dlopen(const char *file, int mode)
+void *host_dlopen(const char *, int)
 {
-    (void)file;
-    (void)mode;
     return nullptr;
 }
 

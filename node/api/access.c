@@ -502,8 +502,6 @@ static void move_all(struct list *from, struct list *to)
 }
 
 /* Does nothing: the timer only wakes the loop, whose turn ends with access_turn(). */
-static void on_held_timer(void *ctx, uint64_t now_ns)
+static void on_held_timer(void *, uint64_t)
 {
-    (void)ctx;
-    (void)now_ns;
 }

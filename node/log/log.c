@@ -240,9 +240,8 @@ static void write_to_stderr(struct log *log, struct slice line)
     }
 }
 
-static size_t on_file_lines(void *ctx, struct slice lines)
+static size_t on_file_lines(void *, struct slice lines)
 {
-    (void)ctx;
     ssize_t len = write(STDERR_FILENO, lines.base, lines.len);
     return len < 0 ? 0 : (size_t)len;
 }

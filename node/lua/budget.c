@@ -33,9 +33,8 @@ static void set_timer(suseconds_t interval_us)
 }
 
 /* Most runs end before the first signal, and so never pay for reading the clock. */
-static void on_timer(int signal_number)
+static void on_timer(int)
 {
-    (void)signal_number;
     struct timespec now;
     if (meter.running == 0 || clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now) != 0) {
         return;
@@ -48,10 +47,8 @@ static void on_timer(int signal_number)
     }
 }
 
-static void on_instructions(lua_State *lua, lua_Debug *where)
+static void on_instructions(lua_State *, lua_Debug *)
 {
-    (void)lua;
-    (void)where;
     meter.instructions += HOOK_INSTRUCTIONS;
     if (meter.instructions > meter.budget.instructions) {
         budget_abort();

@@ -428,9 +428,8 @@ static void take_step(struct reconfig *reconfig, const struct reconfig_request *
     }
 }
 
-static void on_step_done(void *ctx, enum status status)
+static void on_step_done(void *ctx, enum status)
 {
     struct reconfig *reconfig = ctx;
-    (void)status;
     view_invalidate(reconfig->deps.view);
 }

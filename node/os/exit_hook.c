@@ -15,9 +15,8 @@ static atomic_uint nodes;
 static pid_t host; /* the process that started the first node; 0 if none was started */
 static int exit_status;
 
-static void note_status(int status, void *arg)
+static void note_status(int status, void *)
 {
-    (void)arg;
     exit_status = status;
 }
 

@@ -107,8 +107,7 @@ static void ignore_signal(int number)
 /* Handles SIGTERM and SIGINT during startup, since PID 1 ignores signals that have no handler.
  * Exiting at once is safe: the node has served no client yet, and its files survive a crash at any
  * point. */
-static void on_early_stop(int number)
+static void on_early_stop(int)
 {
-    (void)number;
     _exit(0);
 }

@@ -270,10 +270,9 @@ static void job_done_task(struct disk *disk, enum disk_task task)
     }
 }
 
-static void on_work_done(uv_work_t *work, int status)
+static void on_work_done(uv_work_t *work, int)
 {
     struct disk *disk = work->data;
-    (void)status;
     enum job_kind job = disk->job;
     disk->job = JOB_NONE;
     disk->probe_ticket = 0;
@@ -514,31 +513,21 @@ const char *disk_snapshot_lost(struct disk *disk, raft_index index)
 
 /* --- start and end ---------------------------------------------------------------------------- */
 
-static int transport_init(struct raft_uv_transport *transport, raft_id id, const char *address)
+static int transport_init(struct raft_uv_transport *, raft_id, const char *)
 {
-    (void)transport;
-    (void)id;
-    (void)address;
     return 0;
 }
 
-static int transport_listen(struct raft_uv_transport *transport, raft_uv_accept_cb cb)
+static int transport_listen(struct raft_uv_transport *, raft_uv_accept_cb)
 {
-    (void)transport;
-    (void)cb;
     return 0;
 }
 
 /* The connect function of the dummy transport that libraft's disk backend requires. It is never
  * called: the backend connects only in order to send, and all messages bypass it. */
-static int transport_connect(struct raft_uv_transport *transport, struct raft_uv_connect *req,
-                             raft_id id, const char *address, raft_uv_connect_cb cb)
+static int transport_connect(struct raft_uv_transport *, struct raft_uv_connect *, raft_id,
+                             const char *, raft_uv_connect_cb)
 {
-    (void)transport;
-    (void)req;
-    (void)id;
-    (void)address;
-    (void)cb;
     CHECK(false);
     return RAFT_INVALID;
 }

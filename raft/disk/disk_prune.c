@@ -80,11 +80,9 @@ void disk_old_init(struct disk *disk)
     disk->io.snapshot_put = disk_snapshot_put;
 }
 
-[[gnu::used]] int on_keep_trailing(struct raft_io **uv, void *segments, size_t count,
-                                   raft_index last_index, size_t trailing, char *errmsg)
+[[gnu::used]] int on_keep_trailing(struct raft_io **uv, void *, size_t, raft_index last_index,
+                                   size_t trailing, char *errmsg)
 {
-    (void)segments;
-    (void)count;
     struct disk_detail why;
     struct disk *disk = disk_of_backend(uv);
     if (trailing > 0 || disk_segments_remove(disk, 0, last_index, &why) == STATUS_OK) {

@@ -51,9 +51,8 @@ static void on_close_work(uv_work_t *work)
     (void)close(CONTAINER_OF(work, struct disk_reader, work)->fd);
 }
 
-static void on_close_done(uv_work_t *work, int status)
+static void on_close_done(uv_work_t *work, int)
 {
-    (void)status;
     struct disk_reader *reader = CONTAINER_OF(work, struct disk_reader, work);
     struct disk *disk = reader->disk;
     free(reader);
@@ -79,9 +78,8 @@ static void on_read_work(uv_work_t *work)
         disk_read_all(reader->fd, reader->piece, reader->piece_len, reader->piece_offset);
 }
 
-static void on_read_done(uv_work_t *work, int status)
+static void on_read_done(uv_work_t *work, int)
 {
-    (void)status;
     struct disk_reader *reader = CONTAINER_OF(work, struct disk_reader, work);
     reader->is_reading = false;
     if (reader->is_destroyed) {

@@ -49,9 +49,8 @@ static void on_work(uv_work_t *work)
     CHECK(added_vote == 0); /* a build without the redirection would lose votes */
 }
 
-static void on_work_done(uv_work_t *work, int status)
+static void on_work_done(uv_work_t *work, int)
 {
-    (void)status;
     struct disk *disk = CONTAINER_OF(work, struct disk, term.work);
     disk->term.ticket = 0;
     disk->on_pool_done(disk);

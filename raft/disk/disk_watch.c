@@ -154,9 +154,8 @@ static void on_scan_work(uv_work_t *work)
     check_deinit(&listing);
 }
 
-static void on_scan_done(uv_work_t *work, int status)
+static void on_scan_done(uv_work_t *work, int)
 {
-    (void)status;
     struct disk_watch *watch = CONTAINER_OF(work, struct disk_watch, work);
     watch->scanning = false;
     if (watch->scan.loss.text[0] != '\0') {

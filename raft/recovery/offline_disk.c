@@ -43,11 +43,8 @@ static void on_trace(struct raft_tracer *tracer, int type, const void *info)
     }
 }
 
-static void no_failure(void *ctx, enum status status, const char *detail)
+static void no_failure(void *, enum status, const char *)
 {
-    (void)ctx;
-    (void)status;
-    (void)detail;
 }
 
 enum status offline_disk_start(struct offline_disk *offline_disk, uint64_t node_id)

@@ -12,11 +12,8 @@ static int refuse_io(struct raft_io *io)
     return RAFT_IOERR;
 }
 
-static int on_init(struct raft_io *io, raft_id id, const char *address)
+static int on_init(struct raft_io *, raft_id, const char *)
 {
-    (void)io;
-    (void)id;
-    (void)address;
     return 0;
 }
 
@@ -25,11 +22,10 @@ static void on_close(struct raft_io *io, raft_io_close_cb cb)
     cb(io);
 }
 
-static int no_disk_load(struct raft_io *io, raft_term *out_term, raft_id *out_voted_for,
+static int no_disk_load(struct raft_io *, raft_term *out_term, raft_id *out_voted_for,
                         struct raft_snapshot **out_snapshot, raft_index *out_start_index,
                         struct raft_entry *out_entries[], size_t *out_count)
 {
-    (void)io;
     *out_term = 0;
     *out_voted_for = 0;
     *out_snapshot = nullptr;
@@ -39,55 +35,37 @@ static int no_disk_load(struct raft_io *io, raft_term *out_term, raft_id *out_vo
     return 0;
 }
 
-static int on_start(struct raft_io *io, unsigned period_ms, raft_io_tick_cb tick,
-                    raft_io_recv_cb recv)
+static int on_start(struct raft_io *, unsigned, raft_io_tick_cb, raft_io_recv_cb)
 {
-    (void)io;
-    (void)period_ms;
-    (void)tick;
-    (void)recv;
     return 0;
 }
 
-static int on_configuration(struct raft_io *io, const struct raft_configuration *configuration)
+static int on_configuration(struct raft_io *io, const struct raft_configuration *)
 {
-    (void)configuration;
     return refuse_io(io);
 }
 
 /* Stands in for set_term, set_vote and truncate, which each take one number. It always fails. */
-static int on_number(struct raft_io *io, unsigned long long number)
+static int on_number(struct raft_io *io, unsigned long long)
 {
-    (void)number;
     return refuse_io(io);
 }
 
-static int on_append(struct raft_io *io, struct raft_io_append *request,
-                     const struct raft_entry entries[], unsigned count, raft_io_append_cb cb)
+static int on_append(struct raft_io *io, struct raft_io_append *, const struct raft_entry[],
+                     unsigned, raft_io_append_cb)
 {
-    (void)request;
-    (void)entries;
-    (void)count;
-    (void)cb;
     return refuse_io(io);
 }
 
-static int on_snapshot_put(struct raft_io *io, unsigned trailing,
-                           struct raft_io_snapshot_put *request,
-                           const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
+static int on_snapshot_put(struct raft_io *io, unsigned, struct raft_io_snapshot_put *,
+                           const struct raft_snapshot *, raft_io_snapshot_put_cb)
 {
-    (void)trailing;
-    (void)request;
-    (void)snapshot;
-    (void)cb;
     return refuse_io(io);
 }
 
-static int on_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *request,
-                           raft_io_snapshot_get_cb cb)
+static int on_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *,
+                           raft_io_snapshot_get_cb)
 {
-    (void)request;
-    (void)cb;
     return refuse_io(io);
 }
 
@@ -98,10 +76,8 @@ static raft_time on_time(struct raft_io *io)
 
 /* Libraft uses random numbers for election timeouts. A spare never campaigns, so a constant will
  * do. */
-static int on_random(struct raft_io *io, int min, int max)
+static int on_random(struct raft_io *, int min, int)
 {
-    (void)io;
-    (void)max;
     return min;
 }
 

@@ -71,9 +71,8 @@ enum status replica_read_wait(struct replica *replica, struct replica_read *read
     return STATUS_OK;
 }
 
-void replica_read_cancel(struct replica *replica, struct replica_read *read)
+void replica_read_cancel(struct replica *, struct replica_read *read)
 {
-    (void)replica;
     list_remove(&read->link);
 }
 

@@ -121,12 +121,10 @@ static thread_local struct io_event written;
     return 0;
 }
 
-[[gnu::used]] int on_getevents(aio_context_t id, long count_min, long count_max,
-                               struct io_event *out_events, struct timespec *timeout)
+[[gnu::used]] int on_getevents(aio_context_t id, long count_min, long, struct io_event *out_events,
+                               struct timespec *)
 {
     (void)count_min; /* always one event, without a timeout */
-    (void)count_max;
-    (void)timeout;
     struct write_context *context = (struct write_context *)(uintptr_t)id;
     if (written.obj != 0) {
         out_events[0] = written;

@@ -93,10 +93,9 @@ STEP static void step_decode(struct bench *bench, struct entry *out_entry)
           STATUS_OK);
 }
 
-static void on_result(void *ctx, uint32_t place, struct slice result)
+static void on_result(void *ctx, uint32_t, struct slice result)
 {
     struct bench *bench = ctx;
-    (void)place;
     buf_clear(&bench->result);
     buf_append(&bench->result, result.base, result.len);
 }

@@ -540,8 +540,8 @@ static void next_request(struct load *load, struct connection *connection)
     encode_request(load, connection, &request);
 }
 
-static void mixed_fill(struct load *load, struct connection *connection,
-                       struct proto_request *request, unsigned key)
+static void mixed_fill(struct load *load, struct connection *, struct proto_request *request,
+                       unsigned key)
 {
     uint64_t dice = rng_below(&load->rng, 1000);
     if (dice < 700 && load->held[key]) {
@@ -562,7 +562,6 @@ static void mixed_fill(struct load *load, struct connection *connection,
         request->op.kind = OP_KIND_RELEASE;
         load->held[key] = false;
     }
-    (void)connection;
 }
 
 static void contend_fill(struct load *load, struct proto_request *request)

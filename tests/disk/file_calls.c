@@ -250,9 +250,8 @@ WRAP(int, fdatasync, int fd)
     return on_fsync(fd);
 }
 
-WRAP(int, uv_fs_fsync, uv_loop_t *loop, uv_fs_t *request, uv_file fd, uv_fs_cb cb)
+WRAP(int, uv_fs_fsync, uv_loop_t *loop, uv_fs_t *, uv_file fd, uv_fs_cb cb)
 {
-    (void)request;
     CHECK(loop == nullptr && cb == nullptr);
     return on_fsync(fd) == 0 ? 0 : -errno;
 }

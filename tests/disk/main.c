@@ -60,10 +60,8 @@ const char *__asan_default_options(void);
     return "quarantine_size_mb=4:malloc_context_size=8";
 }
 
-static int on_remove(const char *path, const struct stat *about, int type, struct FTW *place)
+static int on_remove(const char *path, const struct stat *, int, struct FTW *place)
 {
-    (void)about;
-    (void)type;
     return place->level > 0 ? remove(path) : 0;
 }
 

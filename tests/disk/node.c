@@ -55,9 +55,8 @@ static struct {
 
 /* --- the state machine, whose state is the index and the term of its last entry --------------- */
 
-static int on_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **out_result)
+static int on_apply(struct raft_fsm *, const struct raft_buffer *buf, void **out_result)
 {
-    (void)fsm;
     reference_check_committed(buf, node.raft.last_applied + 1);
     *out_result = nullptr;
     return 0;
@@ -71,9 +70,8 @@ static void fill_snapshot(void)
 }
 
 /* Like the product's, it may leave the buffer empty for some turns. */
-static int on_snapshot(struct raft_fsm *fsm, struct raft_buffer *out_bufs[], unsigned *out_count)
+static int on_snapshot(struct raft_fsm *, struct raft_buffer *out_bufs[], unsigned *out_count)
 {
-    (void)fsm;
     say("  takes a snapshot at %llu", node.raft.last_applied);
     world->events[EVENT_SNAPSHOT_TAKEN]++;
     raft_set_snapshot_threshold(&node.raft, UINT_MAX);
@@ -87,9 +85,8 @@ static int on_snapshot(struct raft_fsm *fsm, struct raft_buffer *out_bufs[], uns
     return 0;
 }
 
-static int on_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
+static int on_restore(struct raft_fsm *, struct raft_buffer *buf)
 {
-    (void)fsm;
     reference_check_committed(buf, command_index(buf));
     raft_free(buf->base);
     return 0;
@@ -136,9 +133,8 @@ static int append_and_record(struct raft_io *io, struct raft_io_append *request,
     return node.guard_io.append(io, request, entries, count, cb);
 }
 
-static void on_guard_send(void *ctx, const struct raft_message *message)
+static void on_guard_send(void *, const struct raft_message *message)
 {
-    (void)ctx;
     if (node.unsent_term != node.raft.current_term) {
         node.unsent_term = node.raft.current_term;
         node.unsent_vote = 0;
@@ -189,9 +185,8 @@ static void check_members(void)
 /* --- start and close -------------------------------------------------------------------------- */
 
 /* As in the product, a failed start is closed, and any later failure ends the process. */
-static void on_fatal(void *ctx, enum status status, const char *detail)
+static void on_fatal(void *, enum status status, const char *detail)
 {
-    (void)ctx;
     if (!node.has_failed_start) {
         failures_check_stop(status, detail);
         world->events[EVENT_STOP]++;
@@ -199,9 +194,8 @@ static void on_fatal(void *ctx, enum status status, const char *detail)
     }
 }
 
-static void on_report(void *ctx, const char *line)
+static void on_report(void *, const char *line)
 {
-    (void)ctx;
     say("  %s", line);
 }
 
@@ -319,16 +313,14 @@ bool node_start(void (*on_send)(const struct raft_message *message))
     return true;
 }
 
-static void on_disk_closed(void *ctx)
+static void on_disk_closed(void *)
 {
-    (void)ctx;
     expect(pool_is_empty(), "a job outlives the close");
     node.closed = true;
 }
 
-static void on_raft_closed(struct raft *raft)
+static void on_raft_closed(struct raft *)
 {
-    (void)raft;
     if (node.guard != nullptr) {
         guard_destroy(node.guard);
     }
@@ -453,10 +445,8 @@ static bool may_propose(void)
     return node.raft.state == RAFT_LEADER && raft_last_index(&node.raft) < LOG_INDEX_MAX;
 }
 
-static void on_command_done(struct raft_apply *request, int status, void *result)
+static void on_command_done(struct raft_apply *request, int, void *)
 {
-    (void)status;
-    (void)result;
     free(request);
 }
 
@@ -470,10 +460,8 @@ void node_propose_command(void)
     }
 }
 
-static void on_change_done(struct raft_change *request, int status)
+static void on_change_done(struct raft_change *, int)
 {
-    (void)request;
-    (void)status;
     node.changing = false;
 }
 
@@ -517,9 +505,8 @@ static void snapshot_clear(struct raft_snapshot *snapshot)
     raft_free(snapshot->bufs);
 }
 
-static void on_rewritten(struct raft_io_snapshot_put *request, int status)
+static void on_rewritten(struct raft_io_snapshot_put *, int status)
 {
-    (void)request;
     world->events[EVENT_SNAPSHOT_REWRITTEN] += status == 0;
     snapshot_clear(&node.rewritten);
     node.raft.legacy.snapshot_taking = false;
@@ -543,10 +530,8 @@ void node_rewrite_snapshot(void)
     CHECK(raft->io->snapshot_put(raft->io, UINT_MAX, &node.rewrite, snapshot, on_rewritten) == 0);
 }
 
-static void on_read(struct raft_io_snapshot_get *request, struct raft_snapshot *snapshot,
-                    int status)
+static void on_read(struct raft_io_snapshot_get *, struct raft_snapshot *snapshot, int status)
 {
-    (void)request;
     CHECK(status == 0);
     /* A read fails if its file is pruned meanwhile. The guard then makes up an empty snapshot. */
     if (snapshot->index != UINT64_MAX) {

@@ -122,9 +122,8 @@ static const struct kind *kind_of(uv_work_cb work_cb)
     return kind;
 }
 
-static void on_no_work(uv_work_t *work)
+static void on_no_work(uv_work_t *)
 {
-    (void)work;
 }
 
 /* The address sanitizer warns at the first switch of stacks. Children inherit that it has. */
@@ -212,17 +211,13 @@ WRAP(int, uv_queue_work, uv_loop_t *loop, uv_work_t *work, uv_work_cb work_cb,
     return 0;
 }
 
-WRAP(int, io_uring_queue_init, unsigned count, void *ring, unsigned flags)
+WRAP(int, io_uring_queue_init, unsigned, void *, unsigned)
 {
-    (void)count;
-    (void)ring;
-    (void)flags;
     return -ENOSYS;
 }
 
-WRAP(uint64_t, uv_now, const uv_loop_t *loop)
+WRAP(uint64_t, uv_now, const uv_loop_t *)
 {
-    (void)loop;
     return world->now_ms;
 }
 

@@ -54,9 +54,8 @@ static bool on_due(void *ctx, struct expiry_node *node)
     return true;
 }
 
-static bool on_due_stop(void *ctx, struct expiry_node *node)
+static bool on_due_stop(void *ctx, struct expiry_node *)
 {
-    (void)node;
     unsigned *count = ctx;
     return ++*count < 2;
 }

@@ -8,17 +8,15 @@
 static struct driver *driver;
 static struct outcome first; /* the grant of "k" to "a", for 60 s */
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     driver = driver_create(nullptr);
     first = CLAIM(driver, .owner = "a", .key = "k", .ttl_ms = 60000);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     fsm_destroy(driver_round_trip(driver));
     driver_destroy(driver);
     return 0;

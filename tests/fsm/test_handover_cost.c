@@ -16,17 +16,13 @@ static uint64_t calls;
 void __cyg_profile_func_enter(void *function, void *site);
 void __cyg_profile_func_exit(void *function, void *site);
 
-[[gnu::no_instrument_function]] void __cyg_profile_func_enter(void *function, void *site)
+[[gnu::no_instrument_function]] void __cyg_profile_func_enter(void *, void *)
 {
-    (void)function;
-    (void)site;
     calls++;
 }
 
-[[gnu::no_instrument_function]] void __cyg_profile_func_exit(void *function, void *site)
+[[gnu::no_instrument_function]] void __cyg_profile_func_exit(void *, void *)
 {
-    (void)function;
-    (void)site;
 }
 /* NOLINTEND(*-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 

@@ -8,16 +8,14 @@
 
 static struct driver *driver;
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     driver = driver_create(nullptr);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     fsm_destroy(driver_round_trip(driver));
     driver_destroy(driver);
     return 0;

@@ -38,9 +38,8 @@ static void seal(uint8_t count, struct slice body, struct buf *out)
     buf_deinit(&covered);
 }
 
-static void on_result(void *ctx, uint32_t place, struct slice bytes)
+static void on_result(void *ctx, uint32_t, struct slice bytes)
 {
-    (void)place;
     struct result result;
     must(result_decode(ctx, bytes, &result) == STATUS_OK);
 }

@@ -9,9 +9,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
-static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease)
+static bool on_peek(void *, struct slice ns, struct slice key, struct lease_view *out_lease)
 {
-    (void)ctx;
     *out_lease = (struct lease_view){.key = key, .owner = ns, .token = 1, .expiry_ms = 1000};
     return key.len % 2 == 0;
 }

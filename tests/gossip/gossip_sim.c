@@ -98,9 +98,8 @@ static uint64_t until_all_alive(struct world *world, uint64_t ms_max)
 }
 
 /* Each at its own time: whoever is there meanwhile remembers its earlier life, and mourns it. */
-static bool play_restart(struct world *world, struct tally *tally, struct tally *unused)
+static bool play_restart(struct world *world, struct tally *tally, struct tally *)
 {
-    (void)unused;
     world->loss_per_mille = 50;
     settle(world);
     struct {
@@ -179,10 +178,8 @@ static bool play_deaths(struct world *world, struct tally *found, struct tally *
     return world->deaths_false == 0;
 }
 
-static bool play_lossy(struct world *world, struct tally *unused, struct tally *unused_too)
+static bool play_lossy(struct world *world, struct tally *, struct tally *)
 {
-    (void)unused;
-    (void)unused_too;
     settle(world);
     world->members[0].loss_per_mille = 200;
     bool isolated = false;
@@ -194,19 +191,16 @@ static bool play_lossy(struct world *world, struct tally *unused, struct tally *
     return world->deaths_false == 0 && !isolated;
 }
 
-static bool play_small(struct world *world, struct tally *unused, struct tally *unused_too)
+static bool play_small(struct world *world, struct tally *, struct tally *)
 {
-    (void)unused;
-    (void)unused_too;
     settle(world);
     world->loss_per_mille = 50;
     world_run(world, 3600 * NS_PER_S);
     return world->deaths_false == 0;
 }
 
-static bool reaches_one(const struct world *world, uint32_t from, uint32_t to)
+static bool reaches_one(const struct world *, uint32_t from, uint32_t to)
 {
-    (void)world;
     return (from == 0 && to != 1) || (to == 0 && from != 1);
 }
 
@@ -226,9 +220,8 @@ static bool agree(const struct world *world, bool isolated)
 }
 
 /* What the sick one thinks of others is its own affair; what others think is not. */
-static bool play_sick(struct world *world, struct tally *tally, struct tally *unused)
+static bool play_sick(struct world *world, struct tally *tally, struct tally *)
 {
-    (void)unused;
     settle(world);
     world->cut = reaches_one;
     world->members[0].sick = true;
@@ -253,9 +246,8 @@ static bool play_sick(struct world *world, struct tally *tally, struct tally *un
     return world->deaths_false == 0 && wrong_ns <= SEEN_NS_MAX && !grown && healed;
 }
 
-static bool play_outage(struct world *world, struct tally *tally, struct tally *unused)
+static bool play_outage(struct world *world, struct tally *tally, struct tally *)
 {
-    (void)unused;
     settle(world);
     for (uint32_t i = 0; i < world->count; i++) {
         world_stop(world, i);

@@ -27,16 +27,14 @@
 
 static char folder[64];
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     host_open(folder);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     host_close(folder);
     return 0;
 }
@@ -108,9 +106,8 @@ UNIT_WITH(test_tenure_node__ten_starts_of_two_leave_no_thread_no_file_no_byte, s
 
 static volatile sig_atomic_t signals;
 
-static void on_signal(int number)
+static void on_signal(int)
 {
-    (void)number;
     signals++;
 }
 

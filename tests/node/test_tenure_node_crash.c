@@ -17,9 +17,8 @@
 
 static char folder[64];
 
-static void on_crash(int number)
+static void on_crash(int)
 {
-    (void)number;
     _exit(EXIT_HANDLED);
 }
 
@@ -49,11 +48,8 @@ static void expect_handler(void (*scene)(void))
     assert_int_equal(status, W_EXITCODE(EXIT_HANDLED, 0));
 }
 
-static void on_log(void *ctx, enum tenure_log_level level, const char *line)
+static void on_log(void *, enum tenure_log_level, const char *)
 {
-    (void)ctx;
-    (void)level;
-    (void)line;
     write_to_null();
 }
 
@@ -72,10 +68,8 @@ UNIT(test_tenure_node_crash__in_on_log)
     expect_handler(crash_in_on_log);
 }
 
-static void on_event(void *ctx, const struct tenure_event *event)
+static void on_event(void *, const struct tenure_event *)
 {
-    (void)ctx;
-    (void)event;
     write_to_null();
 }
 
@@ -98,9 +92,8 @@ UNIT(test_tenure_node_crash__in_on_event)
     expect_handler(crash_in_on_event);
 }
 
-static void on_work(uv_work_t *work)
+static void on_work(uv_work_t *)
 {
-    (void)work;
     write_to_null();
 }
 
@@ -118,12 +111,8 @@ UNIT(test_tenure_node_crash__in_the_pool)
 }
 
 /* Replaces the C library's, as a faulty module of the name service would. */
-int getaddrinfo(const char *name, const char *service, const struct addrinfo *req,
-                struct addrinfo **pai)
+int getaddrinfo(const char *name, const char *, const struct addrinfo *, struct addrinfo **)
 {
-    (void)service;
-    (void)req;
-    (void)pai;
     if (strcmp(name, FAULTY_NAME) == 0 && gettid() != getpid()) {
         write_to_null();
     }

@@ -17,16 +17,14 @@
 
 static char folder[64];
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     host_open(folder);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     host_close(folder);
     return 0;
 }

@@ -114,18 +114,16 @@ static void unblock(void)
     }
 }
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     (void)alarm(2 * HOST_WAIT_MS / 1000);
     bed = (struct listener){0};
     host_open(folder);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     host_close_after_failure(folder);
     return 0;
 }
@@ -191,10 +189,9 @@ struct line_audit {
     size_t len_max;
 };
 
-static void on_audited_line(void *ctx, enum tenure_log_level level, const char *line)
+static void on_audited_line(void *ctx, enum tenure_log_level, const char *line)
 {
     struct line_audit *audit = ctx;
-    (void)level;
     size_t len = strlen(line);
     bool is_good = audit->format == LOG_FORMAT_TEXT || line[len - 1] == '}';
     for (size_t i = 0; i < len; i++) {

@@ -55,10 +55,8 @@ static void pass_place(void)
     }
 }
 
-static void on_turn_end(void *ctx, uint64_t now_ns)
+static void on_turn_end(void *, uint64_t)
 {
-    (void)ctx;
-    (void)now_ns;
     pass_place();
 }
 
@@ -161,9 +159,8 @@ static void expect_one_holder(void)
     (void)ask(bed.fillers[0], PROTO_METHOD_RELEASE, "bob");
 }
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     assert_int_equal(sem_init(&bed.moved, 0, 0), 0);
     host_open(bed.folder);
     bed.host = host_start(bed.folder, "a", nullptr);
@@ -173,9 +170,8 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     while (bed.filler_count > 0) {
         hang_up(bed.fillers[--bed.filler_count]);
     }

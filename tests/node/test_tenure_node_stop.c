@@ -12,16 +12,14 @@
 
 static char folder[64];
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     host_open(folder);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     host_close(folder);
     return 0;
 }
@@ -99,12 +97,9 @@ struct gateway {
     size_t left;
 };
 
-static void stop_slowly(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
+static void stop_slowly(void *ctx, const char *, const char *, uint64_t)
 {
     struct gateway *gateway = ctx;
-    (void)ns;
-    (void)key;
-    (void)deadline_ns;
     (void)poll(nullptr, 0, 3000);
     gateway->has_stopped_sandbox = true;
 }

@@ -20,33 +20,24 @@
 
 #define RESERVE_LEN 1048576u /* less than the default: no test is about it */
 
-static uint64_t now_ns(void *ctx)
+static uint64_t now_ns(void *)
 {
-    (void)ctx;
     struct timespec now;
     (void)clock_gettime(CLOCK_BOOTTIME, &now);
     return (uint64_t)now.tv_sec * 1000000000ull + (uint64_t)now.tv_nsec;
 }
 
-static bool no_send(void *ctx, uint64_t peer_id, bool bulk, struct slice bytes)
+static bool no_send(void *, uint64_t, bool, struct slice)
 {
-    (void)ctx;
-    (void)peer_id;
-    (void)bulk;
-    (void)bytes;
     return false;
 }
 
-static void no_view(void *ctx)
+static void no_view(void *)
 {
-    (void)ctx;
 }
 
-static void no_applied(void *ctx, uint64_t index, const struct changes *changes)
+static void no_applied(void *, uint64_t, const struct changes *)
 {
-    (void)ctx;
-    (void)index;
-    (void)changes;
 }
 
 static void on_fatal(void *ctx, enum status status, const char *detail)
@@ -56,12 +47,8 @@ static void on_fatal(void *ctx, enum status status, const char *detail)
     node->fatals++;
 }
 
-static void no_log(void *ctx, int level, const char *event, const char *text)
+static void no_log(void *, int, const char *, const char *)
 {
-    (void)ctx;
-    (void)level;
-    (void)event;
-    (void)text;
 }
 
 static void on_timer(uv_timer_t *timer)
@@ -208,11 +195,8 @@ uint64_t disk_node_do(struct disk_node *node, const struct command *command)
     return call.origin;
 }
 
-static int remove_one(const char *path, const struct stat *info, int kind, struct FTW *place)
+static int remove_one(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)info;
-    (void)kind;
-    (void)place;
     return remove(path);
 }
 

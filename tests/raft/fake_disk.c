@@ -407,10 +407,8 @@ static void op_submit(struct op_fake *op, uint64_t min_ns, uint64_t max_ns)
 
 /* --- the raft_io ------------------------------------------------------------------------------ */
 
-static int fake_init(struct raft_io *io, raft_id id, const char *address)
+static int fake_init(struct raft_io *io, raft_id, const char *)
 {
-    (void)id;
-    (void)address;
     disk_of(io)->opened = true;
     return 0;
 }
@@ -458,11 +456,9 @@ static int fake_load(struct raft_io *io, raft_term *term, raft_id *voted_for,
     return 0;
 }
 
-static int fake_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
-                      raft_io_recv_cb recv)
+static int fake_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick, raft_io_recv_cb)
 {
     struct fake_disk *disk = disk_of(io);
-    (void)recv;
     disk->tick = tick;
     if (msecs == 0) { /* the guard's owner ticks */
         return 0;
@@ -636,13 +632,9 @@ static int fake_random(struct raft_io *io, int min, int max)
     return min + (int)(disk->env.random(disk->env.ctx) % (uint64_t)(max - min));
 }
 
-static int fake_send(struct raft_io *io, struct raft_io_send *req,
-                     const struct raft_message *message, raft_io_send_cb cb)
+static int fake_send(struct raft_io *, struct raft_io_send *, const struct raft_message *,
+                     raft_io_send_cb)
 {
-    (void)io;
-    (void)req;
-    (void)message;
-    (void)cb;
     CHECK(false); /* a guard stands in front and sends by itself */
     return RAFT_INVALID;
 }

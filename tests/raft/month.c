@@ -108,9 +108,8 @@ struct writer {
     uint64_t sequence;
 };
 
-static void on_written(struct replica_proposal *proposal, enum status status, struct slice result)
+static void on_written(struct replica_proposal *proposal, enum status status, struct slice)
 {
-    (void)result;
     assert_int_equal(status, STATUS_OK);
     *(bool *)proposal->ctx = false;
 }

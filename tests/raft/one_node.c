@@ -165,9 +165,8 @@ void one_node_boot(struct one_node *node, unsigned voters, unsigned spares)
     node->up = true;
 }
 
-static void on_closed(struct raft *raft)
+static void on_closed(struct raft *)
 {
-    (void)raft;
 }
 
 void one_node_close(struct one_node *node)
@@ -345,10 +344,8 @@ void one_node_elect(struct one_node *node, raft_id voter)
     CHECK(raft_state(&node->raft) == RAFT_LEADER);
 }
 
-static void on_applied(struct raft_apply *request, int status, void *result)
+static void on_applied(struct raft_apply *request, int, void *)
 {
-    (void)status;
-    (void)result;
     free(request);
 }
 
@@ -463,9 +460,8 @@ static void *count_aligned_alloc(void *data, size_t alignment, size_t size)
     return memory;
 }
 
-static void count_aligned_free(void *data, size_t alignment, void *memory)
+static void count_aligned_free(void *data, size_t, void *memory)
 {
-    (void)alignment;
     count_free(data, memory);
 }
 

@@ -172,9 +172,8 @@ void search_require(bool holds, const char *rule)
 }
 
 /* This calls what a handler must not, at the risk of a second crash in a search that has failed. */
-static void on_crash(int number)
+static void on_crash(int)
 {
-    (void)number;
     search_require(false, "the code does not crash");
     _exit(1);
 }

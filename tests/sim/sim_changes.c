@@ -102,10 +102,9 @@ static void on_delivered(void *arg)
     dispatch_delivered(node->dispatch, &changes->call, true, sim_local_ns(node));
 }
 
-static void on_answered(struct dispatch_call *call, const struct proto_reply *reply)
+static void on_answered(struct dispatch_call *call, const struct proto_reply *)
 {
     struct sim_changes *changes = call->ctx;
-    (void)reply;
     sim_at(changes->asked, changes->asked->sim->clock.now_ns, on_delivered, changes);
 }
 

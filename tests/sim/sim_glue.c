@@ -96,9 +96,8 @@ void sim_glue_closing(struct sim_node *sim_node)
 }
 
 /* Every part has closed at once, which cluster_destroy() checks. */
-static void on_closed(void *ctx)
+static void on_closed(void *)
 {
-    (void)ctx;
 }
 
 void sim_glue_close(struct sim_node *sim_node)
@@ -127,9 +126,8 @@ void sim_glue_found(struct sim_node *sim_node)
     sim_node->sim->founded = true;
 }
 
-static void on_founded(void *call, enum status status, const char *detail)
+static void on_founded(void *call, enum status status, const char *)
 {
-    (void)detail;
     sim_note(call, "founded", (uint64_t)status, 0);
 }
 
@@ -268,10 +266,9 @@ bool sim_glue_is_member(const struct sim_node *sim_node)
 
 /* --- in the place of node/cluster/dns.c: the linker takes that only if one of these is missing */
 
-struct dns *dns_create(struct context *context, struct address_book *book,
+struct dns *dns_create(struct context *context, struct address_book *,
                        const struct dns_callbacks *callbacks)
 {
-    (void)book;
     struct dns *dns = calloc(1, sizeof *dns);
     CHECK(dns != nullptr);
     dns->context = context;
@@ -296,21 +293,18 @@ void dns_start(struct dns *dns)
     }
 }
 
-bool dns_has_own_name(const struct dns *dns)
+bool dns_has_own_name(const struct dns *)
 {
-    (void)dns;
     return false;
 }
 
 /* The timer's events end with the process. */
-void dns_close(struct dns *dns)
+void dns_close(struct dns *)
 {
-    (void)dns;
 }
 
-void dns_add_seed(struct dns *dns, const char *text)
+void dns_add_seed(struct dns *dns, const char *)
 {
-    (void)text;
     loop_timer_set(dns->timer, loop_now_ns(dns->context->loop));
 }
 

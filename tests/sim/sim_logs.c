@@ -331,10 +331,8 @@ static void write_entries(struct sim *sim, unsigned count)
     }
 }
 
-static void on_written(struct replica_proposal *proposal, enum status status, struct slice result)
+static void on_written(struct replica_proposal *proposal, enum status, struct slice)
 {
-    (void)status;
-    (void)result;
     free(proposal);
 }
 

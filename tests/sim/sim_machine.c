@@ -102,16 +102,14 @@ bool sim_machine_set_date(unsigned idx, int64_t error_s)
     return changed;
 }
 
-ssize_t getrandom(void *out, size_t len, unsigned flags)
+ssize_t getrandom(void *out, size_t len, unsigned)
 {
-    (void)flags;
     draw(out, len);
     return (ssize_t)len;
 }
 
-int clock_gettime(clockid_t clock, struct timespec *out_time)
+int clock_gettime(clockid_t, struct timespec *out_time)
 {
-    (void)clock;
     uint64_t now_ns = machine.sim->clock.now_ns;
     *out_time = (struct timespec){
         .tv_sec = (time_t)(SIM_MACHINE_START_S + machine.sim->asleep_s + now_ns / NS_PER_S) +

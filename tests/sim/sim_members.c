@@ -143,10 +143,9 @@ bool sim_members_order(struct sim *sim)
     return true;
 }
 
-static void on_order_done(struct reconfig_call *order, enum status status, const char *text)
+static void on_order_done(struct reconfig_call *order, enum status status, const char *)
 {
     struct sim *sim = order->ctx;
-    (void)text;
     sim_note(sim, "ordered", (uint64_t)order->request.kind, (uint64_t)status);
     free(order);
 }

@@ -106,9 +106,8 @@ uint64_t *http_connection_note(struct http_request *request)
     return &((struct sim_connection *)(void *)request)->note;
 }
 
-bool http_tls_has_ended(const struct http_request *request)
+bool http_tls_has_ended(const struct http_request *)
 {
-    (void)request;
     return false;
 }
 

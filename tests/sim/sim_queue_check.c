@@ -114,9 +114,8 @@ static bool on_lease(void *ctx, const struct lease_view *view)
     return true;
 }
 
-static bool on_queue(void *ctx, struct slice key, const struct key_view *view)
+static bool on_queue(void *ctx, struct slice key, const struct key_view *)
 {
-    (void)view;
     struct sim_queue_check *check = ctx;
     const struct share_filter filter = {.ns = slice_text(SIM_QUEUES_NS), .key = key};
     check->key = key;

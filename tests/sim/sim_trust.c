@@ -244,9 +244,8 @@ bool sim_trust_rotate(struct sim_node *node)
     return rotation_request(node->self->rotation, kind, &detail, on_rotated, sim) == STATUS_OK;
 }
 
-static void on_rotated(void *call, enum status status, const char *detail)
+static void on_rotated(void *call, enum status status, const char *)
 {
-    (void)detail;
     sim_note(call, "rotated", (uint64_t)status, 0);
 }
 
@@ -418,8 +417,7 @@ static void expect(struct sim_node *node, const struct credentials *papers, bool
     buf_deinit(&authorities);
 }
 
-static uint64_t on_time(void *ctx)
+static uint64_t on_time(void *)
 {
-    (void)ctx;
     return 0; /* the node's own certificate may be due for renewal */
 }

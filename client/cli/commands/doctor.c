@@ -61,9 +61,8 @@ void doctor_warn_of_addresses(const struct tenure_reply *status)
     (void)findings_examine(status, on_finding_of_address, nullptr);
 }
 
-static void on_finding_of_address(void *ctx, const struct finding *finding)
+static void on_finding_of_address(void *, const struct finding *finding)
 {
-    (void)ctx;
     static const char *const names[] = {"name_unresolved", "address_not_up", "listens_on_loopback"};
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(finding->name, names[i]) == 0) {

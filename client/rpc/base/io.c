@@ -54,9 +54,8 @@ const struct io *io_system(void)
     return &io;
 }
 
-static enum status system_connect(void *ctx, const char *path, int *out_conn)
+static enum status system_connect(void *, const char *path, int *out_conn)
 {
-    (void)ctx;
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     size_t len = strlen(path);
     if (len == 0 || len >= sizeof address.sun_path) {
@@ -82,10 +81,9 @@ static enum status system_connect(void *ctx, const char *path, int *out_conn)
     return STATUS_OK;
 }
 
-static enum status system_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+static enum status system_send(void *, int conn, struct slice bytes, uint64_t deadline_ns,
                                int cancel_fd)
 {
-    (void)ctx;
     struct pollfd files[] = {{.fd = conn, .events = POLLOUT}, cancelling(cancel_fd)};
     size_t at = 0;
     while (at < bytes.len) {
@@ -103,9 +101,8 @@ static enum status system_send(void *ctx, int conn, struct slice bytes, uint64_t
     return STATUS_OK;
 }
 
-static enum status system_receive(void *ctx, int conn, struct buf *in, uint64_t deadline_ns)
+static enum status system_receive(void *, int conn, struct buf *in, uint64_t deadline_ns)
 {
-    (void)ctx;
     if (deadline_ns == 0) {
         return receive_once(conn, in);
     }
@@ -124,9 +121,8 @@ static enum status system_receive(void *ctx, int conn, struct buf *in, uint64_t 
     }
 }
 
-static void system_close(void *ctx, int conn, bool ours)
+static void system_close(void *, int conn, bool ours)
 {
-    (void)ctx;
     if (ours) {
         /* A child may still have a copy, and then close() alone would not end the connection. */
         (void)shutdown(conn, SHUT_RDWR);
@@ -137,17 +133,15 @@ static void system_close(void *ctx, int conn, bool ours)
     }
 }
 
-static uint64_t system_now(void *ctx)
+static uint64_t system_now(void *)
 {
-    (void)ctx;
     struct timespec now;
     CHECK(clock_gettime(CLOCK_BOOTTIME, &now) == 0);
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-static enum io_event system_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns)
+static enum io_event system_await(void *, int conn, int cancel_fd, uint64_t until_ns)
 {
-    (void)ctx;
     struct pollfd files[] = {{.fd = conn, .events = POLLIN}, cancelling(cancel_fd)};
     if (!io_system_poll(files, 2, until_ns)) {
         return IO_EVENT_TIME;

@@ -173,9 +173,8 @@ static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *
     return 0;
 }
 
-static void on_watch_end(struct dispatch_watch *watch, bool slow)
+static void on_watch_end(struct dispatch_watch *watch, bool)
 {
-    (void)slow;
     struct event_feed *feed = CONTAINER_OF(watch, struct event_feed, watch);
     feed->why_no_watch = WHY_BEHIND;
     send_changes(feed);

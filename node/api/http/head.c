@@ -129,10 +129,8 @@ static void check_head(struct http_request *request, const char *version)
     }
 }
 
-static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char *name,
-                                 const char *value)
+static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind, const char *name, const char *value)
 {
-    (void)kind;
     struct header_scan *scan = ctx;
     struct slice text = without_trailing_blanks(value);
     bool is_host_header = strcasecmp(name, "Host") == 0 && !request_line_is_stand_in(name);

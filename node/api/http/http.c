@@ -252,10 +252,8 @@ static void free_server(struct http *http)
     free(http);
 }
 
-static void on_readable(uv_poll_t *poll, int status, int events)
+static void on_readable(uv_poll_t *poll, int, int)
 {
-    (void)status;
-    (void)events;
     http_wake(poll->data);
 }
 

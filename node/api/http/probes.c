@@ -23,9 +23,8 @@ void probes_add_routes(struct http *http, struct service_node *node)
 
 /* Always answers 200, since any answer shows that the loop is running. Liveness ignores the leader
  * and the quorum, because a restart would not bring them back. */
-static void on_livez(void *ctx, struct http_request *request)
+static void on_livez(void *, struct http_request *request)
 {
-    (void)ctx;
     http_reply_text(request, 200, "live");
 }
 

@@ -17,9 +17,8 @@ static const char stand_in_name[] = "Host";
 static bool add_stand_in(struct MHD_Connection *connection, const char *target);
 static size_t decode(char *text);
 
-void *request_line_on_target(void *ctx, const char *target, struct MHD_Connection *connection)
+void *request_line_on_target(void *, const char *target, struct MHD_Connection *connection)
 {
-    (void)ctx;
     struct http_request *request = request_of(connection);
     request->has_stand_in = add_stand_in(connection, target);
     request->query = nullptr;

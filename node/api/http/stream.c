@@ -122,9 +122,8 @@ static bool has_room_for_stream(struct http *http)
                min_u64(HTTP_STREAMS_MAX, http->connections_max / 2);
 }
 
-static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max)
+static ssize_t on_read(void *ctx, uint64_t, char *out, size_t len_max)
 {
-    (void)position;
     struct http_request *request = ctx;
     if (request->state == REQUEST_STATE_DROPPED) {
         return MHD_CONTENT_READER_END_WITH_ERROR;

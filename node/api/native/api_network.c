@@ -106,9 +106,8 @@ void api_network_stats(const struct api *api, struct api_network_stats *out_stat
     out_stats->refused += port_stats(api->network)->refused;
 }
 
-static void on_network_listening(void *ctx)
+static void on_network_listening(void *)
 {
-    (void)ctx;
 }
 
 static bool on_network_open(void *ctx, struct port_client *client)
@@ -149,9 +148,8 @@ static size_t on_network_bytes(struct port_client *client, struct slice bytes)
     return used;
 }
 
-static void on_network_drop(struct port_client *client, enum port_wait cause, const char *why)
+static void on_network_drop(struct port_client *client, enum port_wait, const char *why)
 {
-    (void)cause;
     const struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     struct api *api = conn->api;
     uint64_t now_ns = loop_now_ns(api->loop);

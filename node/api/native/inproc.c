@@ -464,9 +464,8 @@ static void on_bell(uv_async_t *bell)
 /* Passes the pending requests of in-process clients to the API, at the end of each turn of the
  * event loop. Requests that were waiting for memory come first, since other calls may have freed
  * some. */
-static void on_turn_end(void *ctx, uint64_t now_ns)
+static void on_turn_end(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct inproc *direct = ctx;
     if (!list_empty(&direct->waiting)) {
         (void)look_at(direct, &direct->waiting);

@@ -535,9 +535,8 @@ static void write_replies(struct client *client)
     resp_session_clear_output(&client->session);
 }
 
-static void on_written(struct port_client *base, uint64_t position)
+static void on_written(struct port_client *base, uint64_t)
 {
-    (void)position;
     if (conn_output_len(base->conn) == 0) {
         mark_dirty(CONTAINER_OF(base, struct client, base));
     }

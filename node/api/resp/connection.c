@@ -121,9 +121,8 @@ void resp_auth(struct resp_caller *caller, const struct slice *args, uint32_t co
     }
 }
 
-void resp_select(struct resp_caller *caller, const struct slice *args, uint32_t count)
+void resp_select(struct resp_caller *caller, const struct slice *args, uint32_t)
 {
-    (void)count;
     uint64_t database = 0;
     if (!resp_number(args[0], &database) || database >= RESP_DATABASES) {
         resp_put_error(&caller->writer, "ERR DB index is out of range");
@@ -147,10 +146,8 @@ void resp_ping(struct resp_caller *caller, const struct slice *args, uint32_t co
     }
 }
 
-void resp_quit(struct resp_caller *caller, const struct slice *args, uint32_t count)
+void resp_quit(struct resp_caller *caller, const struct slice *, uint32_t)
 {
-    (void)args;
-    (void)count;
     caller->quit = true;
     resp_put_status(&caller->writer, "OK");
 }
@@ -193,10 +190,8 @@ void resp_config_get(struct resp_caller *caller, const struct slice *args, uint3
 
 /* Only redis-py gets advice with the error, since it never falls back to a single server. Other
  * clients do, but only if the error is Redis's own, word for word. */
-void resp_cluster(struct resp_caller *caller, const struct slice *args, uint32_t count)
+void resp_cluster(struct resp_caller *caller, const struct slice *, uint32_t)
 {
-    (void)args;
-    (void)count;
     const char *advice = ": this is Tenure, so connect as to a single Redis. In DeerFlow, remove "
                          "redis_mode: cluster and redis_cluster_nodes from sandbox.ownership";
     resp_put_error(&caller->writer, "ERR This instance has cluster support disabled%s",
@@ -205,9 +200,8 @@ void resp_cluster(struct resp_caller *caller, const struct slice *args, uint32_t
 
 /* Programs send WAIT so that their lock survives a failover. Every write that was answered does, so
  * the reply is the number of replicas that was asked for. */
-void resp_wait(struct resp_caller *caller, const struct slice *args, uint32_t count)
+void resp_wait(struct resp_caller *caller, const struct slice *args, uint32_t)
 {
-    (void)count;
     uint64_t replicas = 0;
     uint64_t timeout_ms = 0;
     if (resp_number(args[0], &replicas) && resp_number(args[1], &timeout_ms)) {
@@ -217,10 +211,8 @@ void resp_wait(struct resp_caller *caller, const struct slice *args, uint32_t co
     }
 }
 
-void resp_info(struct resp_caller *caller, const struct slice *args, uint32_t count)
+void resp_info(struct resp_caller *caller, const struct slice *, uint32_t)
 {
-    (void)args;
-    (void)count;
     char text[256];
     (void)snprintf(text, sizeof text,
                    "# Server\r\nredis_version:" RESP_REDIS_VERSION "\r\nredis_mode:%s\r\n"
@@ -231,10 +223,8 @@ void resp_info(struct resp_caller *caller, const struct slice *args, uint32_t co
     resp_put_text(&caller->writer, text);
 }
 
-void resp_role(struct resp_caller *caller, const struct slice *args, uint32_t count)
+void resp_role(struct resp_caller *caller, const struct slice *, uint32_t)
 {
-    (void)args;
-    (void)count;
     struct resp_writer *writer = &caller->writer;
     if (is_master(caller)) {
         resp_put_array(writer, 3);

@@ -312,15 +312,12 @@ static void finish_job(struct worker *worker, struct lua_job *job, const struct 
     loop_turn_again(pool->loop); /* this may come after the turn's flush */
 }
 
-static void on_written(void *ctx, uint64_t position)
+static void on_written(void *, uint64_t)
 {
-    (void)ctx;
-    (void)position;
 }
 
-static void on_end(void *ctx, enum status status)
+static void on_end(void *ctx, enum status)
 {
-    (void)status;
     lose_worker(ctx, "it has exited", LUA_KIND_EXHAUSTED);
 }
 
@@ -395,9 +392,8 @@ static void free_if_closed(struct lua_pool *pool)
     }
 }
 
-static void on_close_timer(void *ctx, uint64_t now_ns)
+static void on_close_timer(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct lua_pool *pool = ctx;
     loop_timer_destroy(pool->timer);
     pool->timer = nullptr;

@@ -65,9 +65,8 @@ static bool socket_name(const char *text, bool dual_stack, struct sockaddr_stora
 
 /* --- opening and closing ---------------------------------------------------------------------- */
 
-static void on_room(uv_handle_t *handle, size_t wanted, uv_buf_t *out_bytes)
+static void on_room(uv_handle_t *handle, size_t, uv_buf_t *out_bytes)
 {
-    (void)wanted;
     struct gossip *gossip = handle->data;
     *out_bytes = uv_buf_init((char *)gossip->input, sizeof gossip->input);
 }

@@ -116,8 +116,7 @@ static bool try_certificates(bool sessions, struct certificate_why *out_why)
     return good;
 }
 
-static uint64_t on_time(void *ctx)
+static uint64_t on_time(void *)
 {
-    (void)ctx;
     return NOW_S;
 }

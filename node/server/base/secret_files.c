@@ -119,9 +119,8 @@ static int check_regular(const char *path)
     return S_ISREG(about.st_mode) ? 0 : EINVAL;
 }
 
-static void on_timer(void *ctx, uint64_t now_ns)
+static void on_timer(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct secret_files *files = ctx;
     for (unsigned i = 0; i < files->count; i++) {
         struct buf *contents = &files->each[i].contents;

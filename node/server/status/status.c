@@ -413,10 +413,9 @@ static void take_census(const struct status_sources *sources, const struct repli
                                                                      : out_census->voters;
 }
 
-static void add_identity(const struct status_sources *sources, const struct replica_view *view,
+static void add_identity(const struct status_sources *, const struct replica_view *view,
                          struct fields *out)
 {
-    (void)sources;
     char cluster[2 * CLUSTER_ID_LEN + 1];
     hex_encode(view->identity.id, CLUSTER_ID_LEN, cluster);
     bool bootstrapped = view->state != REPLICA_STATE_EMPTY;

@@ -31,9 +31,8 @@ static void require(bool condition)
     }
 }
 
-static void on_event(void *ctx, const struct tenure_event *event)
+static void on_event(void *, const struct tenure_event *event)
 {
-    (void)ctx;
     if (event->kind == TENURE_EVENT_LOST) {
         (void)printf("lost %s\n", event->verdict.key);
     }

@@ -99,10 +99,9 @@ static void outlast(uint64_t deadline_ns, unsigned by_ms)
     sleep_ms((unsigned)ns_to_ms_ceil(sub_or_zero_u64(deadline_ns, tenure_now_ns())) + by_ms);
 }
 
-static void stop_slowly(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
+static void stop_slowly(void *ctx, const char *, const char *key, uint64_t deadline_ns)
 {
     struct gateway *gateway = ctx;
-    (void)ns;
     outlast(deadline_ns, TTL_MS + TTL_MS / 3);
     gateway->peer = claimed_by_other(gateway->fixture, key);
 }

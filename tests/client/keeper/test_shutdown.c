@@ -88,11 +88,9 @@ UNIT_WITH(test_shutdown__sandboxes_are_stopped_one_by_one_under_claim,
     assert_int_equal(claimed_by_other(fixture, "b"), TENURE_OUTCOME_GRANTED);
 }
 
-static void take_the_rest(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
+static void take_the_rest(void *ctx, const char *, const char *key, uint64_t)
 {
     struct stops *stops = ctx;
-    (void)ns;
-    (void)deadline_ns;
     (void)snprintf(stops->keys[stops->count++], sizeof stops->keys[0], "%s", key);
     take_away(stops->fixture, "b");
 }
@@ -111,7 +109,7 @@ UNIT_WITH(test_shutdown__what_a_peer_has_by_then_is_left_alone, gateway_set_up, 
 }
 
 /* While "a" is being stopped, "b" becomes the lease of another process under our own name. */
-static void stand_in(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
+static void stand_in(void *ctx, const char *, const char *, uint64_t)
 {
     struct stops *stops = ctx;
     struct fixture *fixture = stops->fixture;
@@ -119,9 +117,6 @@ static void stand_in(void *ctx, const char *ns, const char *key, uint64_t deadli
     const struct tenure_item item = {.key = "b"};
     const struct tenure_call call = {.ttl_ms = WAIT_MS, .items = &item, .item_count = 1};
     struct tenure_reply *reply = nullptr;
-    (void)ns;
-    (void)key;
-    (void)deadline_ns;
     stops->count++;
     take_away(fixture, "b");
     released_by_other(fixture, "b");
@@ -181,9 +176,8 @@ struct quitter {
     atomic_int thread; /* that has done it */
 };
 
-static void on_event_quit(void *ctx, const struct tenure_event *event)
+static void on_event_quit(void *ctx, const struct tenure_event *)
 {
-    (void)event;
     struct quitter *quitter = ctx;
     const struct tenure_shutdown how = {.deadline_ms = WAIT_MS};
     while (!atomic_load(&quitter->may)) {

@@ -117,11 +117,9 @@ struct gateway {
     unsigned stops;
 };
 
-static void on_stop(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
+static void on_stop(void *ctx, const char *, const char *key, uint64_t)
 {
     struct gateway *gateway = ctx;
-    (void)ns;
-    (void)deadline_ns;
     assert_string_equal(key, item.key);
     gateway->stops++;
 }

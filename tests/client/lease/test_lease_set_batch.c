@@ -12,18 +12,16 @@
 static struct lease_set keeping;
 static struct lease_set_batch batch;
 
-static int set_up(void **state)
+static int set_up(void **)
 {
-    (void)state;
     static struct lease_set_entry *due[LEASE_SET_BATCH_MAX];
     lease_set_init(&keeping);
     batch = (struct lease_set_batch){.entries = due};
     return 0;
 }
 
-static int tear_down(void **state)
+static int tear_down(void **)
 {
-    (void)state;
     for (unsigned i = 0; i < batch.count; i++) {
         lease_set_not_renewed(&keeping, batch.entries[i], false, DUE_NS);
     }

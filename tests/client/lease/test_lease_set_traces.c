@@ -160,9 +160,8 @@ static void say_release(struct player *player, const struct open_call *call)
 /* --- events: each gets the words behind its name, and `place` if one of them is a key ----------
  */
 
-static void play_at(struct player *player, const char *const *words, const struct place *place)
+static void play_at(struct player *player, const char *const *words, const struct place *)
 {
-    (void)place;
     assert_true(ms_to_ns(number_of(words[0])) >= player->now_ns);
     player->now_ns = ms_to_ns(number_of(words[0]));
 }
@@ -185,9 +184,8 @@ static void play_acquire(struct player *player, const char *const *words, const 
     call->kept = lease_set_acquire(&player->keeping, &wish, &call->answer.number);
 }
 
-static void play_answer(struct player *player, const char *const *words, const struct place *place)
+static void play_answer(struct player *player, const char *const *words, const struct place *)
 {
-    (void)place;
     struct open_call *call = find_call(player, words[0]);
     assert_non_null(call);
     const struct outcome outcome = outcome_of(words + 1);
@@ -231,10 +229,8 @@ static void send_renewal(struct player *player, const struct lease_set_batch *ba
         (int)meta.len, (const char *)meta.base);
 }
 
-static void play_due(struct player *player, const char *const *words, const struct place *place)
+static void play_due(struct player *player, const char *const *, const struct place *)
 {
-    (void)words;
-    (void)place;
     struct lease_set_entry *leases[TABLE_LEN];
     struct lease_set_batch batch = {.entries = leases};
     while (lease_set_due(&player->keeping, player->now_ns, TABLE_LEN, &batch) > 0) {
@@ -251,10 +247,8 @@ static void play_due(struct player *player, const char *const *words, const stru
     }
 }
 
-static void play_next(struct player *player, const char *const *words, const struct place *place)
+static void play_next(struct player *player, const char *const *, const struct place *)
 {
-    (void)words;
-    (void)place;
     uint64_t due_ns = lease_set_due_ns(&player->keeping);
     if (due_ns == UINT64_MAX || due_ns <= player->now_ns) {
         say(player, "renew %s", due_ns == UINT64_MAX ? "never" : "now");
@@ -291,9 +285,8 @@ static void play_abandon(struct player *player, const char *const *words, const 
     release_abandon(&player->keeping, &release);
 }
 
-static void play_holds(struct player *player, const char *const *words, const struct place *place)
+static void play_holds(struct player *player, const char *const *, const struct place *place)
 {
-    (void)words;
     const struct lease_set_entry *kept = lease_set_find(&player->keeping, place->ns, place->key);
     if (kept != nullptr && lease_set_believes(kept, player->now_ns)) {
         say(player, "until %" PRIu64, ns_to_ms_floor(held_lease_until_ns(&kept->lease)));
@@ -312,14 +305,12 @@ static struct verdict *verdict_of(struct player *player, const struct place *pla
     return verdict;
 }
 
-static void play_news(struct player *player, const char *const *words, const struct place *place)
+static void play_news(struct player *player, const char *const *, const struct place *)
 {
     static const char *const states[] = {[HELD_LEASE_STATE_NONE] = "none",
                                          [HELD_LEASE_STATE_SAFE] = "safe",
                                          [HELD_LEASE_STATE_JEOPARDY] = "jeopardy",
                                          [HELD_LEASE_STATE_LOST] = "lost"};
-    (void)words;
-    (void)place;
     struct lease_set_event news;
     while (lease_set_news(&player->keeping, player->now_ns, &news)) {
         struct place told;
@@ -332,9 +323,8 @@ static void play_news(struct player *player, const char *const *words, const str
     }
 }
 
-static void play_drop(struct player *player, const char *const *words, const struct place *place)
+static void play_drop(struct player *player, const char *const *, const struct place *place)
 {
-    (void)words;
     struct lease_set_entry *kept =
         lease_set_drop(&player->keeping, place->ns, place->key, verdict_of(player, place)->epoch);
     say(player, kept != nullptr ? "dropped" : "outdated");
@@ -366,17 +356,13 @@ static void play_regranted(struct player *player, const char *const *words,
                         player->now_ns);
 }
 
-static void play_doubt_all(struct player *player, const char *const *words,
-                           const struct place *place)
+static void play_doubt_all(struct player *player, const char *const *, const struct place *)
 {
-    (void)words;
-    (void)place;
     lease_set_suspect_all(&player->keeping, player->now_ns);
 }
 
-static void play_reserve(struct player *player, const char *const *words, const struct place *place)
+static void play_reserve(struct player *player, const char *const *, const struct place *place)
 {
-    (void)words;
     struct lease_set_entry *kept = lease_set_ask_idle(&player->keeping, place->ns, place->key);
     if (kept != nullptr) {
         lease_set_reserve(&player->keeping, kept);
@@ -385,10 +371,8 @@ static void play_reserve(struct player *player, const char *const *words, const 
     }
 }
 
-static void play_unreserve(struct player *player, const char *const *words,
-                           const struct place *place)
+static void play_unreserve(struct player *player, const char *const *, const struct place *place)
 {
-    (void)words;
     lease_set_unreserve(&player->keeping, lease_set_find(&player->keeping, place->ns, place->key));
 }
 
@@ -403,18 +387,14 @@ static void play_claim(struct player *player, const char *const *words, const st
     call->answer.ttl_ms = number_of(words[1]);
 }
 
-static void play_known(struct player *player, const char *const *words, const struct place *place)
+static void play_known(struct player *player, const char *const *, const struct place *)
 {
-    (void)words;
-    (void)place;
     say(player, "known %zu", player->keeping.all.count);
 }
 
 /* Ends the trace before it, too. */
-static void play_trace(struct player *player, const char *const *words, const struct place *place)
+static void play_trace(struct player *player, const char *const *, const struct place *)
 {
-    (void)words;
-    (void)place;
     for (unsigned i = 0; i < TABLE_LEN; i++) {
         assert_string_equal(player->calls[i].name, "");
     }

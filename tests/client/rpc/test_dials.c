@@ -31,9 +31,8 @@ static struct bed {
     unsigned dial_count;
 } bed;
 
-static int set_up(void **state)
+static int set_up(void **)
 {
-    (void)state;
     bed = (struct bed){.listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0),
                        .token_fd = memfd_create("token", 0),
                        .cancel_fd = eventfd(0, 0),
@@ -54,9 +53,8 @@ static int set_up(void **state)
     return 0;
 }
 
-static int tear_down(void **state)
+static int tear_down(void **)
 {
-    (void)state;
     assert_int_equal(eventfd_write(bed.cancel_fd, 1), 0);
     for (unsigned i = 0; i < bed.thread_count; i++) {
         assert_int_equal(pthread_join(bed.threads[i], nullptr), 0);

@@ -17,9 +17,8 @@ static struct search_queue queue;
 static struct search_waiter crowd[CROWD];
 static uint64_t now_ns;
 
-static int set_up(void **state)
+static int set_up(void **)
 {
-    (void)state;
     search_queue_init(&queue);
     now_ns = START_NS;
     return 0;

@@ -46,9 +46,8 @@ static void make_certificate(void)
     EVP_PKEY_free(key);
 }
 
-static int set_up(void **state)
+static int set_up(void **)
 {
-    (void)state;
     bed = (struct bed){.listener = socket(AF_INET, SOCK_STREAM, 0),
                        .token_fd = memfd_create("token", 0),
                        .ca_fd = memfd_create("ca", 0),
@@ -71,9 +70,8 @@ static int set_up(void **state)
     return 0;
 }
 
-static int tear_down(void **state)
+static int tear_down(void **)
 {
-    (void)state;
     for (unsigned conn = 0; conn < bed.remote->link_cap; conn++) {
         if (bed.remote->links[conn] != nullptr) {
             remote_conn_destroy(remote_detach(bed.remote, (int)conn));

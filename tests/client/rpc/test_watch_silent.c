@@ -17,21 +17,16 @@ struct far_end {
     struct proto_decoder *decoder;
 };
 
-static enum status far_connect(void *ctx, const char *path, int *out_conn)
+static enum status far_connect(void *ctx, const char *, int *out_conn)
 {
-    (void)path;
     struct far_end *far = ctx;
     buf_clear(&far->said);
     *out_conn = 7;
     return STATUS_OK;
 }
 
-static enum status far_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
-                            int cancel_fd)
+static enum status far_send(void *ctx, int, struct slice bytes, uint64_t, int)
 {
-    (void)conn;
-    (void)deadline_ns;
-    (void)cancel_fd;
     struct far_end *far = ctx;
     struct proto_request request;
     struct violation violation;
@@ -50,21 +45,16 @@ static enum status far_send(void *ctx, int conn, struct slice bytes, uint64_t de
     return STATUS_OK;
 }
 
-static enum status far_receive(void *ctx, int conn, struct buf *in, uint64_t deadline_ns)
+static enum status far_receive(void *ctx, int, struct buf *in, uint64_t)
 {
-    (void)conn;
-    (void)deadline_ns;
     struct far_end *far = ctx;
     buf_append(in, far->said.base, far->said.len);
     buf_clear(&far->said);
     return STATUS_OK;
 }
 
-static void far_close(void *ctx, int conn, bool ours)
+static void far_close(void *, int, bool)
 {
-    (void)ctx;
-    (void)conn;
-    (void)ours;
 }
 
 static uint64_t far_now(void *ctx)
@@ -72,9 +62,8 @@ static uint64_t far_now(void *ctx)
     return ((struct far_end *)ctx)->now_ns;
 }
 
-static enum io_event far_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns)
+static enum io_event far_await(void *ctx, int conn, int, uint64_t until_ns)
 {
-    (void)cancel_fd;
     struct far_end *far = ctx;
     if (conn >= 0 && far->said.len > 0) {
         return IO_EVENT_READABLE;

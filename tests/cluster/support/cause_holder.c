@@ -6,9 +6,8 @@
 #include "client/tenure.h"
 #include "fsm/base/check.h"
 
-static void on_event(void *ctx, const struct tenure_event *event)
+static void on_event(void *, const struct tenure_event *event)
 {
-    (void)ctx;
     if (event->kind == TENURE_EVENT_LOST) {
         const char *taker = nullptr;
         const char *cause = tenure_event_cause(event, &taker);

@@ -17,11 +17,8 @@ static int setting(const char *name)
     return text == nullptr ? 0 : (int)strtol(text, nullptr, 10);
 }
 
-static void on_stop(void *ctx, const char *ns, const char *key, uint64_t deadline_ns)
+static void on_stop(void *, const char *, const char *key, uint64_t)
 {
-    (void)ctx;
-    (void)ns;
-    (void)deadline_ns;
     (void)poll(nullptr, 0, setting("STOP_MS"));
     (void)fprintf(stderr, "torn down %s\n", key);
 }
@@ -38,9 +35,8 @@ static void take_sandbox(struct tenure_keeper *keeper, const char *gateway, int 
     tenure_reply_free(reply);
 }
 
-int main(int argc, char **argv)
+int main(int, char **argv)
 {
-    (void)argc;
     sigset_t signals;
     CHECK(sigemptyset(&signals) == 0 && sigaddset(&signals, SIGTERM) == 0 &&
           sigaddset(&signals, SIGUSR1) == 0 && pthread_sigmask(SIG_BLOCK, &signals, nullptr) == 0);

@@ -6,23 +6,20 @@
 
 #include "node/tenure_node.h"
 
-static void on_log(void *ctx, enum tenure_log_level level, const char *line)
+static void on_log(void *, enum tenure_log_level level, const char *line)
 {
-    (void)ctx;
     if (level <= TENURE_LOG_LEVEL_INFO) {
         (void)fprintf(stderr, "%s\n", line);
     }
 }
 
-static void on_end(void *ctx, enum tenure_node_end end)
+static void on_end(void *, enum tenure_node_end end)
 {
-    (void)ctx;
     _exit((int)end);
 }
 
-int main(int argc, char **argv)
+int main(int, char **argv)
 {
-    (void)argc;
     sigset_t stop;
     int number = 0;
     if (sigemptyset(&stop) != 0 || sigaddset(&stop, SIGTERM) != 0 ||

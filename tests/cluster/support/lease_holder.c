@@ -15,7 +15,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-static void on_event(void *ctx, const struct tenure_event *event)
+static void on_event(void *, const struct tenure_event *event)
 {
     static const char *const kinds[] = {
         [TENURE_EVENT_SAFE] = "SAFE",
@@ -23,7 +23,6 @@ static void on_event(void *ctx, const struct tenure_event *event)
         [TENURE_EVENT_LOST] = "LOST",
     };
     uint64_t now_ns = tenure_now_ns();
-    (void)ctx;
     (void)printf("event %s %d %" PRIu64 "\n", kinds[event->kind], event->final, now_ns);
 }
 

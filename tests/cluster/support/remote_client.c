@@ -161,10 +161,8 @@ static void time_child(struct program *program)
     CHECK(pthread_join(thread, nullptr) == 0);
 }
 
-static void free_slowly(void *memory, const char *file, int line)
+static void free_slowly(void *memory, const char *, int)
 {
-    (void)file;
-    (void)line;
     if (is_ending) {
         is_ending = false;
         is_freeing = true;
@@ -252,10 +250,8 @@ static void release_at_exit(void)
     }
 }
 
-static ssize_t release_in_flush(void *ctx, const char *bytes, size_t len)
+static ssize_t release_in_flush(void *, const char *, size_t len)
 {
-    (void)ctx;
-    (void)bytes;
     release_at_exit();
     return (ssize_t)len;
 }

@@ -38,9 +38,8 @@ SHIM int clock_gettime(clockid_t clock, struct timespec *out)
 }
 
 /* The names stand in parentheses because these are definitions, not the calls that are banned. */
-SHIM int(gettimeofday)(struct timeval *restrict out, void *restrict zone)
+SHIM int(gettimeofday)(struct timeval *restrict out, void *restrict)
 {
-    (void)zone;
     struct timespec now;
     int result = clock_gettime(CLOCK_REALTIME, &now);
     out->tv_sec = now.tv_sec;

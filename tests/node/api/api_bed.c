@@ -79,16 +79,14 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
     give_up(bed, CONTAINER_OF(api_call, struct bed_call, api));
 }
 
-static void on_taken(void *ctx, struct api_conn *conn)
+static void on_taken(void *ctx, struct api_conn *)
 {
-    (void)conn;
     struct api_bed *bed = ctx;
     bed->taken++;
 }
 
-static void on_turn_end(void *ctx, uint64_t now_ns)
+static void on_turn_end(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct api_bed *bed = ctx;
     bed->held_most = bed->held_count > bed->held_most ? bed->held_count : bed->held_most;
     if (bed->api != nullptr) {

@@ -14,9 +14,8 @@ static struct api_bed bed;
 static struct buf out;
 static struct buf in;
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     char why[256];
     bed_open(&bed);
     buf_init(&out, 512u * 1024u * 1024u);
@@ -28,9 +27,8 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     bed_close(&bed);
     buf_deinit(&out);
     buf_deinit(&in);

@@ -14,23 +14,20 @@ static struct buf in;
 static bool listens; /* somebody waits for replies */
 static unsigned ends;
 
-static bool on_reply(void *ctx, struct slice reply)
+static bool on_reply(void *, struct slice reply)
 {
-    (void)ctx;
     buf_append(&in, reply.base, reply.len);
     return listens;
 }
 
-static void on_end(void *ctx)
+static void on_end(void *)
 {
-    (void)ctx;
     conn = nullptr;
     ends++;
 }
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     char why[256];
     bed_open(&bed);
     buf_init(&in, 1000);
@@ -42,9 +39,8 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     if (conn != nullptr) {
         api_direct_close(conn);
     }

@@ -17,16 +17,14 @@
 static struct api_bed bed;
 static char why[256];
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     bed_open(&bed);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     bed_close(&bed);
     return 0;
 }

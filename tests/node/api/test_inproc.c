@@ -15,9 +15,8 @@ static struct inproc *direct;
 static const struct io *io;
 static struct buf in;
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     char why[256];
     bed_open(&bed);
     buf_init(&in, 2u * 1024u * 1024u);
@@ -28,9 +27,8 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     inproc_end(direct, STATUS_NODE_ENDED);
     if (bed.api != nullptr) {
         bed_close_api(&bed);
@@ -74,9 +72,8 @@ static bool held(unsigned count)
     return drive(bed.loop, is_held, &count);
 }
 
-static bool is_over(void *ctx)
+static bool is_over(void *)
 {
-    (void)ctx;
     return bed.written + bed.unwritten + bed.lost > 0;
 }
 
@@ -268,10 +265,8 @@ static void give_up_and_ask_again(void)
 }
 
 /* Runs just before the loop polls, so that it takes both requests in the middle of a turn. */
-static void ask_on_both(void *ctx, uint64_t now_ns)
+static void ask_on_both(void *, uint64_t)
 {
-    (void)ctx;
-    (void)now_ns;
     if (bed.messages == 0) {
         assert_int_equal(say(given_up, "release"), STATUS_OK);
         assert_int_equal(say(next, "hello"), STATUS_OK);

@@ -42,10 +42,8 @@ static void come_and_go(unsigned count)
     }
 }
 
-static bool on_open(void *ctx, struct port_client *client)
+static bool on_open(void *, struct port_client *)
 {
-    (void)ctx;
-    (void)client;
     if (bed.storm_count > 0) {
         bed.storm_count--;
         come_and_go(1);
@@ -53,9 +51,8 @@ static bool on_open(void *ctx, struct port_client *client)
     return true;
 }
 
-static size_t on_bytes(struct port_client *client, struct slice bytes)
+static size_t on_bytes(struct port_client *, struct slice bytes)
 {
-    (void)client;
     bed.received_len += bytes.len;
     return bytes.len;
 }
@@ -66,28 +63,23 @@ static void on_hang_up(struct port_client *client)
     bed.overlooked += port_client_was_overlooked(client) ? 1 : 0;
 }
 
-static void on_client_closed(struct port_client *client)
+static void on_client_closed(struct port_client *)
 {
-    (void)client;
 }
 
-static void on_listening(void *ctx)
+static void on_listening(void *)
 {
-    (void)ctx;
 }
 
-static void on_turn_end(void *ctx, uint64_t now_ns)
+static void on_turn_end(void *, uint64_t)
 {
-    (void)ctx;
-    (void)now_ns;
     if (bed.port != nullptr) {
         port_turn(bed.port);
     }
 }
 
-static void on_port_closed(void *ctx)
+static void on_port_closed(void *)
 {
-    (void)ctx;
     bed.closed = true;
 }
 
@@ -151,9 +143,8 @@ static uint64_t accepted(void)
     return port_stats(bed.port)->accepted;
 }
 
-static bool storm_is_over(void *ctx)
+static bool storm_is_over(void *)
 {
-    (void)ctx;
     return accepted() == STORM_COUNT + 1;
 }
 

@@ -36,20 +36,17 @@ static enum status begin_task(service_later_cb cb, void *call)
     return answer;
 }
 
-static enum status on_order(void *ctx, const struct reconfig_request *order, uint64_t deadline_ns,
+static enum status on_order(void *, const struct reconfig_request *order, uint64_t,
                             service_later_cb cb, void *call)
 {
-    (void)ctx;
-    (void)deadline_ns;
     asked_order = *order;
     asked_id = order->id;
     return begin_task(cb, call);
 }
 
-static enum status on_cluster_init(void *ctx, const struct proto_request *request,
+static enum status on_cluster_init(void *, const struct proto_request *request,
                                    const char **out_detail, service_later_cb cb, void *call)
 {
-    (void)ctx;
     asked_id = request->token_floor;
     *out_detail = "this node has other plans";
     return begin_task(cb, call);
@@ -59,10 +56,9 @@ static enum status on_cluster_init(void *ctx, const struct proto_request *reques
 
 static unsigned pending_count; /* so many more times it is not complete yet */
 
-static enum status on_snapshot(void *ctx, const struct proto_request *request, uint64_t index,
+static enum status on_snapshot(void *, const struct proto_request *request, uint64_t index,
                                struct service_part *out_part)
 {
-    (void)ctx;
     if (request->snapshot != KEPT || request->offset >= 8 || index != 0) {
         return STATUS_INVALID;
     }
@@ -84,9 +80,8 @@ static enum status on_snapshot(void *ctx, const struct proto_request *request, u
 
 static void (*at_next_hello)(void); /* called once, in the middle of the loop's turn */
 
-static void on_hello(void *ctx, struct fields *out_fields)
+static void on_hello(void *, struct fields *out_fields)
 {
-    (void)ctx;
     if (at_next_hello != nullptr) {
         at_next_hello();
         at_next_hello = nullptr;
@@ -94,20 +89,15 @@ static void on_hello(void *ctx, struct fields *out_fields)
     fields_add_text(out_fields, "cluster_id", "c1");
 }
 
-static enum status on_join_token(void *ctx, bool ephemeral, uint8_t out_hash[INVITE_HASH_LEN],
-                                 struct buf *out_text, const char **out_detail)
+static enum status on_join_token(void *, bool, uint8_t[INVITE_HASH_LEN], struct buf *,
+                                 const char **out_detail)
 {
-    (void)ctx;
-    (void)ephemeral;
-    (void)out_hash;
-    (void)out_text;
     *out_detail = "this node has no seal";
     return STATUS_NO_TLS;
 }
 
-static uint64_t on_wall_s(void *ctx)
+static uint64_t on_wall_s(void *)
 {
-    (void)ctx;
     return 1000000;
 }
 
@@ -118,9 +108,8 @@ static void end_task(enum status status)
     task_done(call, status, "a sentence");
 }
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     char why[256];
     bed_open(&bed);
     answer = STATUS_OK;
@@ -152,9 +141,8 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     bed_close_api(&bed);
     if (task != nullptr) {
         end_task(STATUS_CLOSING); /* a replica that closes ends what it was asked for */
@@ -206,9 +194,8 @@ static int ask_init(uint64_t deadline_ns)
     });
 }
 
-static bool asked(void *ctx)
+static bool asked(void *)
 {
-    (void)ctx;
     return task != nullptr;
 }
 
@@ -337,9 +324,8 @@ UNIT_WITH(test_service__the_longest_deadline_may_be_set_in_mid_turn, setup, tear
     (void)close(fd);
 }
 
-static bool no_calls(void *ctx)
+static bool no_calls(void *)
 {
-    (void)ctx;
     struct service_stats stats;
     service_stats(service, &stats);
     return stats.in_flight == 0;
@@ -475,9 +461,8 @@ UNIT_WITH(test_service__a_snapshot_goes_on_where_it_was_left, setup, teardown)
     }
 }
 
-static bool part_is_awaited(void *ctx)
+static bool part_is_awaited(void *)
 {
-    (void)ctx;
     return pending_count < UINT32_MAX;
 }
 

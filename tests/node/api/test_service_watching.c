@@ -17,9 +17,8 @@ static struct access *control;
 static struct log *quiet;
 static struct sim *sim;
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     char why[256];
     bed_open(&bed);
     sim = sim_create(&(struct sim_config){.seed = 11, .nodes = 1, .clients = 16, .keys = 64});
@@ -42,9 +41,8 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     bed_close_api(&bed);
     service_destroy(service);
     access_destroy(control);
@@ -61,9 +59,8 @@ static struct service_stats stats_now(void)
     return stats;
 }
 
-static bool nobody(void *ctx)
+static bool nobody(void *)
 {
-    (void)ctx;
     return stats_now().in_flight == 0;
 }
 

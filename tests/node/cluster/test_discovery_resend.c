@@ -30,9 +30,8 @@ static void set_full(const struct sim_node *from, const struct sim_node *to, boo
     from->sim->network.ways[from->idx][to->idx].refuses = full ? 1000 : 0;
 }
 
-static void on_rotated(void *call, enum status status, const char *detail)
+static void on_rotated(void *call, enum status status, const char *)
 {
-    (void)detail;
     *(enum status *)call = status;
 }
 

@@ -13,9 +13,8 @@ static struct sim_node *prepared_spare(struct sim *sim)
     return spare;
 }
 
-static bool still_waits(const struct dispatch_call *call)
+static bool still_waits(const struct dispatch_call *)
 {
-    (void)call;
     return true;
 }
 

@@ -74,10 +74,8 @@ static uint64_t timeout_ns(const struct sim *sim)
     return sim->clock.now_ns + TIMEOUT_MS * SIM_MS;
 }
 
-static void on_transferred(void *ctx, enum status status)
+static void on_transferred(void *, enum status)
 {
-    (void)ctx;
-    (void)status;
 }
 
 static void begin_transfer(struct sim_node *from, const struct sim_node *to)
@@ -105,9 +103,8 @@ static void on_reply(void *ctx, const struct proto_reply *reply)
     *answer = (struct answer){.has_come = true, .outcome = reply->outcomes[0].outcome.kind};
 }
 
-static void on_unchecked(void *ctx)
+static void on_unchecked(void *)
 {
-    (void)ctx;
 }
 
 static struct sim_connection *send_write(struct sim_node *node, enum proto_method method,

@@ -15,10 +15,8 @@ static struct sim_node *third_voter(struct sim *sim, const struct sim_node *one,
     return &sim->nodes[0 + 1 + 2 - one->idx - other->idx];
 }
 
-static void on_transferred(void *ctx, enum status status)
+static void on_transferred(void *, enum status)
 {
-    (void)ctx;
-    (void)status;
 }
 
 static void transfer(struct sim_node *from, const struct sim_node *to)

@@ -16,9 +16,8 @@ struct bed {
     struct proto_reply reply;
 };
 
-static void on_origin(void *ctx, uint32_t place, struct slice bytes)
+static void on_origin(void *ctx, uint32_t, struct slice bytes)
 {
-    (void)place;
     struct result_decoder *decoder = result_decoder_create();
     struct result result;
     assert_int_equal(result_decode(decoder, bytes, &result), STATUS_OK);

@@ -12,9 +12,8 @@
 
 static struct recent_writes writes;
 
-static int tear_down(void **state)
+static int tear_down(void **)
 {
-    (void)state;
     recent_writes_deinit(&writes);
     return 0;
 }

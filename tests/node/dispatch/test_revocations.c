@@ -7,9 +7,8 @@
 static struct policy policy;
 static struct revocations revocations;
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     policy_deinit(&policy);
     policy = (struct policy){0};
     revocations = (struct revocations){0};

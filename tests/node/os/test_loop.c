@@ -52,9 +52,8 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     note(trace, 'e');
 }
 
-static void on_second_turn_end(void *ctx, uint64_t now_ns)
+static void on_second_turn_end(void *ctx, uint64_t)
 {
-    (void)now_ns;
     note(ctx, 'E');
 }
 
@@ -175,11 +174,10 @@ UNIT_WITH(test_loop__a_timer_runs_after_the_input_of_its_turn, setup, teardown)
     (void)uv_run(uv, UV_RUN_NOWAIT);
 }
 
-static void on_timer_again(void *ctx, uint64_t now_ns)
+static void on_timer_again(void *ctx, uint64_t)
 {
     struct trace *trace = ctx;
     note(trace, 'A');
-    (void)now_ns;
     loop_timer_set(trace->timer, 0); /* due at once, for ever */
 }
 
@@ -210,9 +208,8 @@ UNIT_WITH(test_loop__a_timer_set_off_does_not_fire, setup, teardown)
     loop_timer_destroy(trace->timer);
 }
 
-static void on_timer_suicide(void *ctx, uint64_t now_ns)
+static void on_timer_suicide(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct trace *trace = ctx;
     loop_timer_destroy(trace->timer);
     trace->done = true;
@@ -226,9 +223,8 @@ UNIT_WITH(test_loop__a_timer_may_destroy_itself, setup, teardown)
     assert_true(drive(trace->loop, drive_flag, &trace->done));
 }
 
-static void on_turn_end_again(void *ctx, uint64_t now_ns)
+static void on_turn_end_again(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct trace *trace = ctx;
     note(trace, 'e');
     if (strlen(trace->text) < 20) {
@@ -257,9 +253,8 @@ static void busy_for(uint64_t ms)
     }
 }
 
-static void on_timer_busy(void *ctx, uint64_t now_ns)
+static void on_timer_busy(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct trace *trace = ctx;
     busy_for(80);
     trace->done = true;
@@ -355,9 +350,8 @@ UNIT_WITH(test_loop__a_stopped_process_is_a_stall, setup, teardown)
     assert_int_equal(waitpid(helper, nullptr, 0), helper);
 }
 
-static void on_alarm_signal(int signal_number)
+static void on_alarm_signal(int)
 {
-    (void)signal_number;
     busy_for(250);
 }
 
@@ -411,9 +405,8 @@ UNIT_WITH(test_loop__a_broken_pipe_does_not_kill, setup, teardown)
     (void)close(fds[1]);
 }
 
-static void on_stop(void *ctx, uint64_t now_ns)
+static void on_stop(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct trace *trace = ctx;
     loop_stop(trace->loop);
 }

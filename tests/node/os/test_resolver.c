@@ -17,10 +17,9 @@ struct bed {
 
 static const struct endpoint localhost = {.name = "localhost", .address = {.port = 7420}};
 
-static void on_found(void *ctx, const struct address *found, unsigned count, const char *why)
+static void on_found(void *ctx, const struct address *found, unsigned count, const char *)
 {
     struct bed *bed = ctx;
-    (void)why;
     bed->answers++;
     bed->answered = true;
     bed->loopback_only = count > 0;

@@ -87,16 +87,13 @@ void bed_destroy(struct disk_bed *node)
     free(node);
 }
 
-static void on_send(void *ctx, const struct raft_message *message)
+static void on_send(void *, const struct raft_message *)
 {
-    (void)ctx;
-    (void)message;
 }
 
-static void on_fatal(void *ctx, enum status status, const char *detail)
+static void on_fatal(void *ctx, enum status, const char *detail)
 {
     struct disk_bed *node = ctx;
-    (void)status;
     node->failures++;
     (void)snprintf(node->failure, sizeof(node->failure), "%s", detail);
 }
@@ -107,17 +104,15 @@ static void on_disk_failure(void *ctx, enum status status, const char *detail)
     guard_fail(node->guard, status, detail);
 }
 
-static void on_report(void *ctx, const char *line)
+static void on_report(void *ctx, const char *)
 {
     struct disk_bed *node = ctx;
-    (void)line;
     node->reports++;
 }
 
-static int on_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **result)
+static int on_apply(struct raft_fsm *fsm, const struct raft_buffer *, void **result)
 {
     struct disk_bed *node = fsm->data;
-    (void)buf;
     node->applied++;
     *result = nullptr;
     return 0;
@@ -252,10 +247,8 @@ void bed_stop(struct disk_bed *node)
     CHECK(uv_loop_close(&node->loop) == 0); /* no live handle */
 }
 
-static void on_applied(struct raft_apply *request, int status, void *result)
+static void on_applied(struct raft_apply *request, int, void *)
 {
-    (void)status;
-    (void)result;
     free(request);
 }
 

@@ -78,10 +78,8 @@ UNIT_WITH(test_fsck__damaged_snapshot_stops_the_node, bed_set_up, bed_tear_down)
     bed_expect_refused(bed, STATUS_CORRUPT, "snapshot-2-25-1234: offset 0: empty");
 }
 
-static enum status verify_as_foreign(void *ctx, struct slice bytes, struct disk_detail *out_why)
+static enum status verify_as_foreign(void *, struct slice, struct disk_detail *out_why)
 {
-    (void)ctx;
-    (void)bytes;
     *out_why = (struct disk_detail){"of another cluster"};
     return STATUS_INVALID;
 }

@@ -130,9 +130,8 @@ UNIT_WITH(test_fsck__replaced_segments_are_removed_from_the_last, bed_set_up, be
     assert_non_null(strstr(later, "removed 0000000000000001-"));
 }
 
-static enum status count_loss(void *ctx, struct disk_detail *out_detail)
+static enum status count_loss(void *ctx, struct disk_detail *)
 {
-    (void)out_detail;
     ++*(unsigned *)ctx;
     return STATUS_OK;
 }

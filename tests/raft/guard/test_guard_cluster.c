@@ -202,10 +202,9 @@ static void on_send(void *ctx, const struct raft_message *message)
     }
 }
 
-static void on_fatal(void *ctx, enum status status, const char *detail)
+static void on_fatal(void *ctx, enum status, const char *detail)
 {
     struct cluster_node *node = ctx;
-    (void)status;
     judge(node->cluster, false, detail, node->id);
 }
 
@@ -295,9 +294,8 @@ static void node_boot(struct cluster_node *node, bool birth)
     end_turn(node);
 }
 
-static void on_closed(struct raft *raft)
+static void on_closed(struct raft *)
 {
-    (void)raft;
 }
 
 static void node_down(struct cluster_node *node)
@@ -325,10 +323,8 @@ static struct cluster_node *leader_of(struct cluster *cluster)
     return leader;
 }
 
-static void on_applied(struct raft_apply *request, int status, void *result)
+static void on_applied(struct raft_apply *request, int, void *)
 {
-    (void)status;
-    (void)result;
     free(request);
 }
 
@@ -354,9 +350,8 @@ static void propose(struct cluster *cluster)
     }
 }
 
-static void on_changed(struct raft_change *request, int status)
+static void on_changed(struct raft_change *request, int)
 {
-    (void)status;
     free(request);
 }
 

@@ -87,9 +87,8 @@ UNIT(test_guard__failed_truncation_ends_the_node)
 }
 
 /* In a child that counts: an error return would have freed the entries twice. */
-static void fail_an_append_call(void *arg)
+static void fail_an_append_call(void *)
 {
-    (void)arg;
     one_node_heap_count();
     struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
@@ -168,10 +167,9 @@ UNIT(test_guard__failed_write_ends_the_node_L7)
     one_node_destroy(node);
 }
 
-static void misnumber(void *arg)
+static void misnumber(void *)
 {
     struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
-    (void)arg;
     write_three(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L7, node);
     CHECK(node->fatal_count == 0);
     CHECK(one_node_propose(node, 104) == 0);
@@ -202,9 +200,8 @@ UNIT(test_guard__failed_snapshot_ends_the_node_L7)
     one_node_destroy(node);
 }
 
-static void get_stuck(void *arg)
+static void get_stuck(void *)
 {
-    (void)arg;
     struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L7);
     one_node_boot(node, 3, 0);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_SNAPSHOT_PUT_DONE, RAFT_IOERR);

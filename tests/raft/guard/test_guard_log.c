@@ -51,9 +51,8 @@ static raft_index commit_after_low_heartbeat(unsigned cures)
     return commit;
 }
 
-static void commit_index_goes_back(void *arg)
+static void commit_index_goes_back(void *)
 {
-    (void)arg;
     CHECK(commit_after_low_heartbeat(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L1) == 2);
 }
 
@@ -102,10 +101,9 @@ static raft_index snapshot_label(unsigned cures, uint64_t *out_applied)
 }
 
 /* A restart would apply 4 and 5 again. */
-static void snapshot_is_labelled_lower(void *arg)
+static void snapshot_is_labelled_lower(void *)
 {
     uint64_t applied;
-    (void)arg;
     CHECK(snapshot_label(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L1, &applied) == 3 &&
           applied == 4);
 }
@@ -147,10 +145,9 @@ static raft_index filed_index(unsigned cures, uint64_t *out_split)
     return index;
 }
 
-static void configuration_is_filed_elsewhere(void *arg)
+static void configuration_is_filed_elsewhere(void *)
 {
     uint64_t split;
-    (void)arg;
     CHECK(filed_index(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L2, &split) == 2 && split == 0);
 }
 
@@ -185,9 +182,8 @@ static unsigned believed_voters(unsigned cures)
     return voters;
 }
 
-static void old_configuration_is_kept(void *arg)
+static void old_configuration_is_kept(void *)
 {
-    (void)arg;
     CHECK(believed_voters(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L2) == 3);
 }
 
@@ -234,10 +230,9 @@ UNIT(test_guard__message_is_cut_before_every_configuration_L2)
 /* --- L9 ------------------------------------------------------------------------------------ */
 
 /* A leader whose log contradicts what is committed here: libraft frees the entries twice. */
-static void contradict(void *arg)
+static void contradict(void *)
 {
     struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
-    (void)arg;
     fill(node, 5);
     const struct one_node_entry entries[] = {{.term = 2, .value = 40}};
     const struct one_node_append append = {.from = 3,

@@ -298,10 +298,9 @@ static raft_term term_of_newer_snapshot(unsigned cures, uint64_t *out_corrected)
     return last.install_snapshot.last_term;
 }
 
-static void newer_snapshot_has_the_old_term(void *arg)
+static void newer_snapshot_has_the_old_term(void *)
 {
     uint64_t corrected;
-    (void)arg;
     CHECK(term_of_newer_snapshot(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L5, &corrected) != 9);
     CHECK(corrected == 0);
 }
@@ -383,9 +382,8 @@ static raft_index configuration_of_snapshot(unsigned cures)
     return index;
 }
 
-static void snapshot_has_an_older_configuration(void *arg)
+static void snapshot_has_an_older_configuration(void *)
 {
-    (void)arg;
     CHECK(configuration_of_snapshot(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_BETWEEN) == 2);
 }
 
@@ -396,9 +394,8 @@ UNIT(test_guard__snapshot_has_the_configuration_of_its_index)
 }
 
 /* A read that fails: libraft would free memory that it never set. */
-static void fail_to_read(void *arg)
+static void fail_to_read(void *)
 {
-    (void)arg;
     struct one_node *node = leader_new(GUARD_WORKAROUNDS_ALL);
     unsigned since = node->sent_count;
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_SNAPSHOT_GET_DONE, RAFT_IOERR);
@@ -423,9 +420,8 @@ UNIT(test_guard__unreadable_snapshot_is_tried_again_L5)
 }
 
 /* Closing while snapshots are wanted and one is being read: nothing is lost, nothing is sent. */
-static void close_while_reading(void *arg)
+static void close_while_reading(void *)
 {
-    (void)arg;
     one_node_heap_count();
     for (unsigned steps = 1; steps < 12; steps++) {
         struct one_node *node = leader_new(GUARD_WORKAROUNDS_ALL);

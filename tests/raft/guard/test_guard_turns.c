@@ -292,9 +292,8 @@ static unsigned entries_to_a_silent_one(unsigned cures, unsigned proposals)
     return count;
 }
 
-static void all_is_repeated(void *arg)
+static void all_is_repeated(void *)
 {
-    (void)arg;
     CHECK(entries_to_a_silent_one(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_REPEATS,
                                   100) > 1000);
 }
@@ -400,9 +399,8 @@ static unsigned entries_after_late_rejection(unsigned cures, raft_index back)
     return count;
 }
 
-static void nothing_is_sent_any_more(void *arg)
+static void nothing_is_sent_any_more(void *)
 {
-    (void)arg;
     CHECK(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_L10,
                                        0) == 0);
 }
@@ -445,9 +443,8 @@ static raft_index claimed_to_older_term(unsigned cures, bool snapshot)
     return claimed;
 }
 
-static void stack_is_claimed_to_be_safe(void *arg)
+static void stack_is_claimed_to_be_safe(void *)
 {
-    (void)arg;
     CHECK(claimed_to_older_term(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_STALE, true) !=
           0);
 }
@@ -585,9 +582,8 @@ UNIT(test_guard__one_who_does_not_vote_never_stands)
 
 /* Crashes with writes in flight, a hundred times: what was committed is there again, and libraft
  * gets all its memory back. */
-static void crash_and_restart(void *arg)
+static void crash_and_restart(void *)
 {
-    (void)arg;
     one_node_heap_count();
     struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
     node->snapshot_threshold = 10;

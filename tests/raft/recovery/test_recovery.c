@@ -123,9 +123,8 @@ static void on_io_closed(struct raft_io *io)
     *(bool *)io->data = true;
 }
 
-static void no_failure(void *ctx, enum status status, const char *detail)
+static void no_failure(void *, enum status status, const char *detail)
 {
-    (void)ctx;
     fail_msg("%s: %s", status_name(status), detail);
 }
 

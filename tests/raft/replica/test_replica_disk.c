@@ -42,11 +42,8 @@ static enum status node_open(struct disk_node *node, const char *dir)
 
 static const uint8_t RANDOM[40] = {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17};
 
-static int remove_one(const char *path, const struct stat *info, int kind, struct FTW *place)
+static int remove_one(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)info;
-    (void)kind;
-    (void)place;
     return remove(path);
 }
 

@@ -540,10 +540,9 @@ struct closer {
     unsigned *closed;
 };
 
-static void on_close_it(struct replica_proposal *proposal, enum status status, struct slice result)
+static void on_close_it(struct replica_proposal *proposal, enum status status, struct slice)
 {
     struct closer *closer = CONTAINER_OF(proposal, struct closer, proposal);
-    (void)result;
     closer->completions++;
     CHECK(status == STATUS_OK);
     replica_close(closer->replica, on_closed, closer->closed);

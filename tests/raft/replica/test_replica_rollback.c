@@ -27,10 +27,8 @@ static struct replica_view view_of(const struct world *world, unsigned idx)
     return view;
 }
 
-static void on_changed(void *ctx, enum status status)
+static void on_changed(void *, enum status)
 {
-    (void)ctx;
-    (void)status;
 }
 
 static bool assign(struct world *world, unsigned idx, enum role role)

@@ -49,9 +49,8 @@ static void wait_ns(uint64_t length_ns)
     log_memory_turn(now_ns, KEPT_NS);
 }
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     log_memory_enable();
     for (unsigned i = 0; i < LOG_MEMORY_CHUNK_COUNT; i++) {
         wait_ns(KEPT_NS);

@@ -222,9 +222,8 @@ static bool is_voter(unsigned idx)
     return (cluster.log[position].voters >> idx & 1) != 0;
 }
 
-unsigned replica_members(const struct replica *replica, struct replica_member *out_members)
+unsigned replica_members(const struct replica *, struct replica_member *out_members)
 {
-    (void)replica;
     for (unsigned idx = 0; idx < NODE_COUNT; idx++) {
         out_members[idx] = (struct replica_member){
             .id = id_of(idx), .role = is_voter(idx) ? ROLE_VOTER : ROLE_STANDBY};
@@ -232,66 +231,55 @@ unsigned replica_members(const struct replica *replica, struct replica_member *o
     return NODE_COUNT;
 }
 
-void replica_set_standing(struct replica *replica, enum replica_standing standing)
+void replica_set_standing(struct replica *, enum replica_standing standing)
 {
-    (void)replica;
     self->standing = (uint8_t)standing;
 }
 
-void replica_store_standing(struct replica *replica, enum replica_standing standing)
+void replica_store_standing(struct replica *, enum replica_standing standing)
 {
-    (void)replica;
     self->stored = (uint8_t)standing;
 }
 
-enum replica_standing replica_stored_standing(const struct replica *replica)
+enum replica_standing replica_stored_standing(const struct replica *)
 {
-    (void)replica;
     return (enum replica_standing)self->stored;
 }
 
-bool replica_has_replayed(const struct replica *replica)
+bool replica_has_replayed(const struct replica *)
 {
-    (void)replica;
     return self->applied >= self->loaded;
 }
 
-const struct fsm *replica_fsm(const struct replica *replica)
+const struct fsm *replica_fsm(const struct replica *)
 {
-    (void)replica;
     return (const void *)self;
 }
 
-uint64_t fsm_index(const struct fsm *fsm)
+uint64_t fsm_index(const struct fsm *)
 {
-    (void)fsm;
     return cluster.log[self->applied].index;
 }
 
-uint64_t fsm_digest(const struct fsm *fsm)
+uint64_t fsm_digest(const struct fsm *)
 {
-    (void)fsm;
     return self->is_wrong ? DIGEST_WRONG : DIGEST_SOUND;
 }
 
-struct timeouts *replica_timeouts(const struct replica *replica)
+struct timeouts *replica_timeouts(const struct replica *)
 {
-    (void)replica;
     return nullptr;
 }
 
-uint64_t timeouts_ns(const struct timeouts *timeouts, enum timeout timeout)
+uint64_t timeouts_ns(const struct timeouts *, enum timeout)
 {
-    (void)timeouts;
-    (void)timeout;
     return DIGEST_VOTE_TIMEOUT_NS;
 }
 
 /* --- stand-ins for the view ------------------------------------------------------------------- */
 
-const struct replica_view *view_replica(const struct view *view)
+const struct replica_view *view_replica(const struct view *)
 {
-    (void)view;
     static struct replica_view replica;
     replica.node_id = id_of(self_idx);
     replica.leader = is_voter(self_idx);
@@ -299,25 +287,21 @@ const struct replica_view *view_replica(const struct view *view)
     return &replica;
 }
 
-uint64_t view_now_ns(const struct view *view)
+uint64_t view_now_ns(const struct view *)
 {
-    (void)view;
     return ms_to_ns(self->now_ms);
 }
 
-void view_invalidate(struct view *view)
+void view_invalidate(struct view *)
 {
-    (void)view;
 }
 
-void view_sync(struct view *view)
+void view_sync(struct view *)
 {
-    (void)view;
 }
 
-enum status view_transfer_leadership(struct view *view, uint64_t target_id)
+enum status view_transfer_leadership(struct view *, uint64_t target_id)
 {
-    (void)view;
     search_require(target_id == 0 ||
                        (target_id != id_of(self_idx) && is_voter((unsigned)(target_id - id_of(0)))),
                    "leadership goes to another voter");
@@ -327,9 +311,8 @@ enum status view_transfer_leadership(struct view *view, uint64_t target_id)
 
 /* --- stand-ins for the links ------------------------------------------------------------------ */
 
-struct buf *outbox_frame(struct outbox *outbox)
+struct buf *outbox_frame(struct outbox *)
 {
-    (void)outbox;
     if (frame_bytes.len_max == 0) {
         buf_init(&frame_bytes, 64);
     }
@@ -337,15 +320,13 @@ struct buf *outbox_frame(struct outbox *outbox)
     return &frame_bytes;
 }
 
-bool outbox_is_linked(const struct outbox *outbox, uint64_t peer_id)
+bool outbox_is_linked(const struct outbox *, uint64_t peer_id)
 {
-    (void)outbox;
     return cluster.nodes[peer_id - id_of(0)].memory != 0;
 }
 
-bool outbox_send(struct outbox *outbox, uint64_t peer_id, enum frame_type type, bool bulk)
+bool outbox_send(struct outbox *outbox, uint64_t peer_id, enum frame_type type, bool)
 {
-    (void)bulk;
     struct frame_digest frame;
     CHECK(type == FRAME_TYPE_DIGEST);
     CHECK(frame_digest_decode(buf_slice(&frame_bytes), &frame) == STATUS_OK);

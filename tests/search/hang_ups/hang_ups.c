@@ -97,11 +97,8 @@ static struct call *call_of(struct api_call *api_call)
     return CONTAINER_OF(api_call, struct call, api);
 }
 
-static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
-                       struct slice message)
+static void on_message(void *, struct api_conn *conn, struct api_peer *, struct slice message)
 {
-    (void)ctx;
-    (void)peer;
     for (enum party party = 0; party < PARTY_COUNT; party++) {
         if (slice_equal(message, buf_slice(&messages[party]))) {
             struct call *call = call_of(&play.calls[party].api);
@@ -117,32 +114,27 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     }
 }
 
-static bool on_hang_up(void *ctx, struct api_call *api_call)
+static bool on_hang_up(void *, struct api_call *api_call)
 {
-    (void)ctx;
     call_of(api_call)->was_reported = true;
     return true;
 }
 
-static void on_call_lost(void *ctx, struct api_call *api_call)
+static void on_call_lost(void *, struct api_call *api_call)
 {
-    (void)ctx;
     struct call *call = call_of(api_call);
     search_reach(call == &play.calls[LATE] && !call->was_started, "the late call is dropped");
     call->state = CALL_OVER;
 }
 
-static void on_written(void *ctx, struct api_call *api_call, bool wholly)
+static void on_written(void *, struct api_call *api_call, bool wholly)
 {
-    (void)ctx;
     search_reach(!wholly, "a reply is not delivered");
     call_of(api_call)->state = CALL_OVER;
 }
 
-static void on_taken(void *ctx, struct api_conn *conn)
+static void on_taken(void *, struct api_conn *)
 {
-    (void)ctx;
-    (void)conn;
 }
 
 static void start_call(struct call *call)

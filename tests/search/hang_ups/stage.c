@@ -33,20 +33,16 @@ static struct {
 } stage;
 
 /* The order is that of on_turn_end() in node/server/node.c. */
-static void on_node_turn(void *ctx, uint64_t now_ns)
+static void on_node_turn(void *, uint64_t)
 {
-    (void)ctx;
-    (void)now_ns;
     stage_pause();
     api_find_hang_ups(stage.api);
     stage.config.on_dispatch();
     api_flush(stage.api);
 }
 
-static void on_turn_over(void *ctx, uint64_t now_ns)
+static void on_turn_over(void *, uint64_t)
 {
-    (void)ctx;
-    (void)now_ns;
     stage_pause();
 }
 
@@ -156,9 +152,7 @@ int __wrap_sched_getcpu(void)
 }
 
 /* The port must not replace the socket whose file open_api() has removed. */
-bool __wrap_api_socket_restore(struct api_socket *socket, struct log *log)
+bool __wrap_api_socket_restore(struct api_socket *, struct log *)
 {
-    (void)socket;
-    (void)log;
     return false;
 }

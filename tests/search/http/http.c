@@ -295,9 +295,8 @@ static bool home_receives(unsigned peer)
     return true;
 }
 
-static bool home_asks(unsigned unused)
+static bool home_asks(unsigned)
 {
-    (void)unused;
     if (facts->route_leader == HOME || facts->question_count == bounds->questions_max) {
         return false;
     }
@@ -306,25 +305,22 @@ static bool home_asks(unsigned unused)
     return true;
 }
 
-static bool home_applies(unsigned unused)
+static bool home_applies(unsigned)
 {
-    (void)unused;
     bool is_behind = facts->applied_index < log_index();
     facts->applied_index = log_index();
     return is_behind;
 }
 
-static bool home_ends_turn(unsigned unused)
+static bool home_ends_turn(unsigned)
 {
-    (void)unused;
     uint64_t before = world.api.caught_up_index;
     json_api_turn(&world.api);
     return world.api.caught_up_index != before;
 }
 
-static bool home_finds_leader(unsigned unused)
+static bool home_finds_leader(unsigned)
 {
-    (void)unused;
     bool is_behind = facts->route_term < facts->term;
     facts->route_term = facts->term;
     facts->route_leader = facts->leader;
@@ -523,9 +519,8 @@ static size_t save(uint8_t *out_bytes)
     return sizeof world + node_save(out_bytes + sizeof world);
 }
 
-static void load(const uint8_t *bytes, size_t len)
+static void load(const uint8_t *bytes, size_t)
 {
-    (void)len;
     memcpy(&world, bytes, sizeof world);
     node_load(bytes + sizeof world);
 }

@@ -13,10 +13,8 @@ static struct effect effect;
 static uint64_t origins[ORIGIN_COUNT];
 static uint64_t token; /* of Alice's lease, for a heartbeat */
 
-static void on_result(void *ctx, uint32_t place, struct slice bytes)
+static void on_result(void *, uint32_t, struct slice bytes)
 {
-    (void)ctx;
-    (void)place;
     CHECK(result_decode(decoder, bytes, &result) == STATUS_OK);
     enum outcome_kind kind = result.outcome_count > 0 ? result.outcomes[0].kind : 0;
     effect = (struct effect){

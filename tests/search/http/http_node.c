@@ -44,9 +44,8 @@ int http_client_fd(const struct http_request *request)
     return (int)idx_of(request);
 }
 
-int __wrap_getsockopt(int fd, int level, int name, void *value, socklen_t *len)
+int __wrap_getsockopt(int fd, int, int name, void *value, socklen_t *len)
 {
-    (void)level;
     CHECK(name == TCP_INFO && *len == sizeof(struct tcp_info));
     const struct call *call = &world.facts.calls[fd];
     *(struct tcp_info *)value = (struct tcp_info){
@@ -58,11 +57,8 @@ int __wrap_getsockopt(int fd, int level, int name, void *value, socklen_t *len)
     return 0;
 }
 
-int __wrap_setsockopt(int fd, int level, int name, const void *value, socklen_t len)
+int __wrap_setsockopt(int fd, int, int name, const void *, socklen_t)
 {
-    (void)level;
-    (void)value;
-    (void)len;
     world.facts.calls[fd].is_acknowledged |= name == TCP_QUICKACK;
     return 0;
 }
@@ -72,15 +68,13 @@ uint64_t *http_connection_note(struct http_request *request)
     return &world.notes[idx_of(request)];
 }
 
-bool http_tls_has_ended(const struct http_request *request)
+bool http_tls_has_ended(const struct http_request *)
 {
-    (void)request;
     return false;
 }
 
-bool http_is_caught_up(const struct http *http)
+bool http_is_caught_up(const struct http *)
 {
-    (void)http;
     bool is_caught_up = true;
     for (unsigned i = 0; i < CALLS_MAX; i++) {
         is_caught_up = is_caught_up && world.facts.calls[i].stage != STAGE_ARRIVED;
@@ -90,9 +84,8 @@ bool http_is_caught_up(const struct http *http)
 
 /* --- the loop. Its clock stands still, since the steps of the search say what has timed out. */
 
-uint64_t loop_now_ns(const struct loop *loop)
+uint64_t loop_now_ns(const struct loop *)
 {
-    (void)loop;
     return 0;
 }
 
@@ -101,10 +94,9 @@ uint64_t loop_refresh_ns(struct loop *loop)
     return loop_now_ns(loop);
 }
 
-struct loop_timer *loop_timer_create(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns),
+struct loop_timer *loop_timer_create(struct loop *, void (*cb)(void *ctx, uint64_t now_ns),
                                      void *ctx)
 {
-    (void)loop;
     on_timer = cb;
     return ctx;
 }
@@ -159,15 +151,13 @@ void json_call_end(struct json_call *json_call, const struct proto_reply *reply)
     *call = (struct call){.stage = STAGE_OVER, .is_given_up = true};
 }
 
-uint64_t dispatch_applied_index(const struct dispatch *dispatch)
+uint64_t dispatch_applied_index(const struct dispatch *)
 {
-    (void)dispatch;
     return world.facts.applied_index;
 }
 
-bool dispatch_ask_leader_index(struct dispatch *dispatch, struct dispatch_index_query *query)
+bool dispatch_ask_leader_index(struct dispatch *, struct dispatch_index_query *query)
 {
-    (void)dispatch;
     if (world.facts.route_leader != HOME) {
         prompt_writes_ask(&prompts[HOME], query);
     }
@@ -176,10 +166,9 @@ bool dispatch_ask_leader_index(struct dispatch *dispatch, struct dispatch_index_
 
 /* --- the view, the replica and the transport. Only HOME asks for its route. */
 
-const struct route *view_route(const struct view *view)
+const struct route *view_route(const struct view *)
 {
     static struct route route;
-    (void)view;
     bool leads = world.facts.route_leader == HOME;
     route = (struct route){.kind = leads ? ROUTE_KIND_SELF : ROUTE_KIND_PEER,
                            .peer_id = leads ? 0 : world.facts.route_leader,
@@ -188,25 +177,20 @@ const struct route *view_route(const struct view *view)
 }
 
 /* The next question is always due. */
-uint64_t view_now_ns(const struct view *view)
+uint64_t view_now_ns(const struct view *)
 {
-    (void)view;
     return prompts[HOME].asked_ns + NS_PER_S;
 }
 
-const struct fsm *replica_fsm(const struct replica *replica)
+const struct fsm *replica_fsm(const struct replica *)
 {
     static struct fsm fsm;
-    (void)replica;
     fsm.index = log_index();
     return &fsm;
 }
 
-static bool send_notice(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk,
-                        struct slice payload)
+static bool send_notice(void *, uint64_t peer_id, enum frame_type type, bool, struct slice payload)
 {
-    (void)ctx;
-    (void)bulk;
     struct frame_query query = {0};
     struct frame_query_reply reply = {0};
     bool asks = type == FRAME_TYPE_QUERY;

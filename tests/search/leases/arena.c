@@ -48,7 +48,6 @@ void *__wrap_realloc(void *old, size_t len)
     return block;
 }
 
-void __wrap_free(void *block)
+void __wrap_free(void *)
 {
-    (void)block;
 }

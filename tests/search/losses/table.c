@@ -12,10 +12,8 @@ static struct result_decoder *decoder;
 static struct buf answer;
 static struct result result;
 
-static void on_result(void *ctx, uint32_t place, struct slice bytes)
+static void on_result(void *, uint32_t, struct slice bytes)
 {
-    (void)ctx;
-    (void)place;
     if (decoder == nullptr) {
         decoder = result_decoder_create();
         buf_init(&answer, TABLE_LEN_MAX);

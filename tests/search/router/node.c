@@ -57,9 +57,8 @@ static void send_answer(struct message *command, enum status status, struct slic
 
 /* --- the log */
 
-static void on_result(void *ctx, uint32_t place, struct slice bytes)
+static void on_result(void *ctx, uint32_t, struct slice bytes)
 {
-    (void)place;
     *(struct message **)ctx = message_create(&(struct message){0}, bytes);
 }
 
@@ -147,9 +146,8 @@ static bool drop_unsubmitted(struct messages *messages, const struct job *job)
 }
 
 /* A proposal's handle is its job. One that the replica was about to refuse is withdrawn too. */
-static bool on_withdraw(void *ctx, void *job)
+static bool on_withdraw(void *, void *job)
 {
-    (void)ctx;
     return drop_unsubmitted(&world.commands, job) || drop_unsubmitted(&world.answers, job);
 }
 

@@ -149,9 +149,8 @@ static size_t save(uint8_t *out_bytes)
     return sizeof world + arena_save(out_bytes + sizeof world);
 }
 
-static void load(const uint8_t *bytes, size_t len)
+static void load(const uint8_t *bytes, size_t)
 {
-    (void)len;
     memcpy(&world, bytes, sizeof world);
     arena_load(bytes + sizeof world);
 }

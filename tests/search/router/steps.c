@@ -153,9 +153,8 @@ static bool has_outdated_command(void)
     return world.commands.count > 0 && world.commands.items[0]->term < world.term;
 }
 
-static bool submit_proposals(unsigned which)
+static bool submit_proposals(unsigned)
 {
-    (void)which;
     bool has_any = false;
     for (unsigned idx = 0; idx < world.commands.count; idx++) {
         struct message *command = world.commands.items[idx];
@@ -165,9 +164,8 @@ static bool submit_proposals(unsigned which)
     return has_any;
 }
 
-static bool commit_command(unsigned which)
+static bool commit_command(unsigned)
 {
-    (void)which;
     if (world.commands.count == 0) {
         return false;
     }
@@ -195,9 +193,8 @@ static bool serve_read(unsigned which)
     return !has_outdated_command() && node_serve_read(which);
 }
 
-static bool move_rival(unsigned which)
+static bool move_rival(unsigned)
 {
-    (void)which;
     if (world.rival_move_count == world.bounds->rival_moves) {
         return false;
     }
@@ -208,9 +205,8 @@ static bool move_rival(unsigned which)
 
 /* --- time */
 
-static bool fire_timers(unsigned which)
+static bool fire_timers(unsigned)
 {
-    (void)which;
     if (!node_has_due_timer()) {
         return false;
     }
@@ -225,9 +221,8 @@ static bool fire_timers(unsigned which)
 }
 
 /* The node's clock stands still meanwhile, so its timers may fire before or after. */
-static bool jump_clock(unsigned which)
+static bool jump_clock(unsigned)
 {
-    (void)which;
     if (world.clock_jump_count == world.bounds->clock_jumps) {
         return false;
     }
@@ -236,9 +231,8 @@ static bool jump_clock(unsigned which)
     return true;
 }
 
-static bool remove_expired(unsigned which)
+static bool remove_expired(unsigned)
 {
-    (void)which;
     if (fsm_next_due_ms(world.fsm) > world.clock_ms) {
         return false;
     }
@@ -250,9 +244,8 @@ static bool remove_expired(unsigned which)
 /* --- faults */
 
 /* Any command of an earlier term or process may be missing from the log. */
-static bool lose_command(unsigned which)
+static bool lose_command(unsigned)
 {
-    (void)which;
     if (world.commands.count == 0 ||
         !(has_outdated_command() ||
           (!world.commands.items[0]->is_proposal && spend_fault(FAULT_LOSS)))) {
@@ -262,9 +255,8 @@ static bool lose_command(unsigned which)
     return true;
 }
 
-static bool lose_answer(unsigned which)
+static bool lose_answer(unsigned)
 {
-    (void)which;
     if (world.answers.count == 0 || world.answers.items[0]->is_proposal ||
         !spend_fault(FAULT_LOSS)) {
         return false;
@@ -273,9 +265,8 @@ static bool lose_answer(unsigned which)
     return true;
 }
 
-static bool refuse_command(unsigned which)
+static bool refuse_command(unsigned)
 {
-    (void)which;
     if (world.commands.count == 0 || world.commands.items[0]->is_submitted ||
         !spend_fault(FAULT_REFUSAL)) {
         return false;
@@ -285,9 +276,8 @@ static bool refuse_command(unsigned which)
 }
 
 /* What the link has carried may still arrive. */
-static bool break_link(unsigned which)
+static bool break_link(unsigned)
 {
-    (void)which;
     if (list_empty(&world.router->sent) || world.router->route.kind != ROUTE_KIND_PEER ||
         !spend_fault(FAULT_BROKEN_LINK)) {
         return false;
@@ -296,9 +286,8 @@ static bool break_link(unsigned which)
     return true;
 }
 
-static bool lose_leader(unsigned which)
+static bool lose_leader(unsigned)
 {
-    (void)which;
     if (!world.knows_leader || !spend_fault(FAULT_ELECTION)) {
         return false;
     }
@@ -306,9 +295,8 @@ static bool lose_leader(unsigned which)
     return true;
 }
 
-static bool follow_peer(unsigned which)
+static bool follow_peer(unsigned)
 {
-    (void)which;
     if (world.knows_leader) {
         return false;
     }
@@ -327,9 +315,8 @@ static bool follow_peer_at_deadline(unsigned which)
     return true;
 }
 
-static bool win_election(unsigned which)
+static bool win_election(unsigned)
 {
-    (void)which;
     if (world.knows_leader || world.role == ROLE_SIDECAR) {
         return false;
     }
@@ -351,9 +338,8 @@ static bool forget_origin(unsigned which)
     return true;
 }
 
-static bool restart(unsigned which)
+static bool restart(unsigned)
 {
-    (void)which;
     if (!spend_fault(FAULT_RESTART)) {
         return false;
     }

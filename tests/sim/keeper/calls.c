@@ -131,10 +131,9 @@ static enum tenure_error make_call(enum op_kind kind, const struct tenure_call *
 }
 
 #define STAND_IN(name, type, kind, call)                                                           \
-    enum tenure_error name(struct tenure_client *client, const struct type *ask,                   \
+    enum tenure_error name(struct tenure_client *, const struct type *ask,                         \
                            struct tenure_reply **out_reply, struct tenure_failure *out_failure)    \
     {                                                                                              \
-        (void)client;                                                                              \
         return make_call(kind, call, out_reply, out_failure);                                      \
     }
 
@@ -162,10 +161,9 @@ static bool advance_in_pass(struct flight *flight, const struct pipeline_call *c
     return !is_needed && advance(flight, true);
 }
 
-void pipeline_run(struct tenure_client *client, const struct pipeline_call *calls, size_t count,
+void pipeline_run(struct tenure_client *, const struct pipeline_call *calls, size_t count,
                   pipeline_done_cb cb, void *ctx)
 {
-    (void)client;
     struct flight flights[PASS_CALLS];
     CHECK(count <= PASS_CALLS);
     for (size_t i = 0; i < count; i++) {
@@ -202,13 +200,10 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
 
 /* --- the watch -------------------------------------------------------------------------------- */
 
-enum tenure_error tenure_watch_create(struct tenure_client *client,
+enum tenure_error tenure_watch_create(struct tenure_client *,
                                       const struct tenure_watch_options *options,
-                                      struct tenure_watch **out_watch,
-                                      struct tenure_failure *out_failure)
+                                      struct tenure_watch **out_watch, struct tenure_failure *)
 {
-    (void)client;
-    (void)out_failure;
     *out_watch = xcalloc(1, sizeof **out_watch);
     (*out_watch)->can_be_cancelled = options->cancel_fd > 0;
     service->has_missed_changes = true; /* the first change is LIST_AGAIN */
@@ -224,9 +219,8 @@ static bool has_next(const void *ctx)
 
 enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint64_t deadline_ms,
                                     const struct tenure_change **out_change,
-                                    struct tenure_failure *out_failure)
+                                    struct tenure_failure *)
 {
-    (void)out_failure;
     struct change change;
     threads_wait(has_next, watch, tenure_now_ns() + ms_to_ns(deadline_ms));
     *out_change = nullptr;

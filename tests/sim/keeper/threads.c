@@ -188,19 +188,16 @@ uint64_t tenure_now_ns(void)
     return history_now_ns(history);
 }
 
-int clock_gettime(clockid_t clock_id, struct timespec *tp)
+int clock_gettime(clockid_t, struct timespec *tp)
 {
-    (void)clock_id;
     *tp = (struct timespec){.tv_sec = (time_t)(tenure_now_ns() / NS_PER_S),
                             .tv_nsec = (long)(tenure_now_ns() % NS_PER_S)};
     return 0;
 }
 
 /* A call that has a `cancel_fd` is cancelled as often as a request fails. */
-static enum io_event await_time(void *ctx, int conn, int cancel_fd, uint64_t until_ns)
+static enum io_event await_time(void *, int, int cancel_fd, uint64_t until_ns)
 {
-    (void)ctx;
-    (void)conn;
     if (cancel_fd > 0 && history_fails(history)) {
         return IO_EVENT_CANCELLED;
     }
@@ -224,16 +221,13 @@ bool sleeper_init(struct sleeper *sleeper)
     return true;
 }
 
-void sleeper_deinit(struct sleeper *sleeper)
+void sleeper_deinit(struct sleeper *)
 {
-    (void)sleeper;
 }
 
 /* The alarm only cancels a request, and any request may fail anyway. */
-void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns)
+void sleeper_alarm(struct sleeper *, uint64_t)
 {
-    (void)sleeper;
-    (void)at_ns;
 }
 
 bool threads_is_woken(const void *sleeper)
@@ -273,9 +267,8 @@ static bool has_ended(const void *thread)
     return ((const struct thread *)thread)->run == nullptr;
 }
 
-int pthread_join(pthread_t th, void **thread_return)
+int pthread_join(pthread_t th, void **)
 {
-    (void)thread_return;
     threads_wait(has_ended, &threads[th], UINT64_MAX);
     threads[th].is_joinable = false;
     return 0;
@@ -296,23 +289,19 @@ static int await_broadcast(pthread_mutex_t *mutex, uint64_t until_ns)
     return pthread_mutex_lock(mutex);
 }
 
-int pthread_cond_wait(pthread_cond_t *cond, pthread_mutex_t *mutex)
+int pthread_cond_wait(pthread_cond_t *, pthread_mutex_t *mutex)
 {
-    (void)cond;
     return await_broadcast(mutex, UINT64_MAX);
 }
 
-int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
-                           const struct timespec *abstime)
+int pthread_cond_timedwait(pthread_cond_t *, pthread_mutex_t *mutex, const struct timespec *abstime)
 {
-    (void)cond;
     uint64_t until_ns = (uint64_t)abstime->tv_sec * NS_PER_S + (uint64_t)abstime->tv_nsec;
     return await_broadcast(mutex, until_ns);
 }
 
-int pthread_cond_broadcast(pthread_cond_t *cond)
+int pthread_cond_broadcast(pthread_cond_t *)
 {
-    (void)cond;
     broadcast_count++;
     return 0;
 }

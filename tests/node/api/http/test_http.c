@@ -62,9 +62,8 @@ static void on_sent(void *ctx, size_t len)
     bed->sent_len += len;
 }
 
-static void on_echo(void *ctx, struct http_request *request)
+static void on_echo(void *, struct http_request *request)
 {
-    (void)ctx;
     struct slice value = slice_text("absent");
     (void)http_query(request, "q", &value);
     http_reply(request, &(struct http_reply){200, HTTP_TYPE_TEXT, value});
@@ -103,15 +102,13 @@ static void on_stream(void *ctx, struct http_request *request)
     }
 }
 
-static void on_timer(void *ctx, uint64_t now_ns)
+static void on_timer(void *ctx, uint64_t)
 {
-    (void)now_ns;
     loop_stop(((struct bed *)ctx)->loop);
 }
 
-static void on_turn_end(void *ctx, uint64_t now_ns)
+static void on_turn_end(void *ctx, uint64_t)
 {
-    (void)now_ns;
     ((struct bed *)ctx)->turns++;
 }
 

@@ -448,9 +448,8 @@ UNIT(test_swim__one_way_is_enough)
     world_deinit(&world);
 }
 
-static bool zero_reaches_one_only(const struct world *world, uint32_t from, uint32_t to)
+static bool zero_reaches_one_only(const struct world *, uint32_t from, uint32_t to)
 {
-    (void)world;
     return (from == 0 && to != 1) || (to == 0 && from != 1);
 }
 

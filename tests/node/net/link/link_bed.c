@@ -29,9 +29,8 @@ static void set_self(struct bed_node *node, const struct cluster_identity *ident
     links_set_self(node->links, &self);
 }
 
-static void on_turn_end(void *ctx, uint64_t now_ns)
+static void on_turn_end(void *ctx, uint64_t)
 {
-    (void)now_ns;
     struct link_bed *bed = ctx;
     for (unsigned i = 0; i < BED_NODES; i++) {
         if (bed->nodes[i].links != nullptr) {
@@ -143,18 +142,16 @@ static void on_refused(void *ctx, const char *address, const char *why, bool dia
     (void)snprintf(node->refused_address, sizeof node->refused_address, "%s", address);
 }
 
-static void on_twin(void *ctx, uint64_t node_id, const char *address)
+static void on_twin(void *ctx, uint64_t node_id, const char *)
 {
     struct bed_node *node = ctx;
-    (void)address;
     node->twins++;
     node->twin_id = node_id;
 }
 
-static void on_yield(void *ctx, const char *address, const char *why)
+static void on_yield(void *ctx, const char *, const char *why)
 {
     struct bed_node *node = ctx;
-    (void)address;
     node->yields++;
     (void)snprintf(node->why, sizeof node->why, "%s", why);
 }

@@ -99,10 +99,9 @@ static void on_connect(uv_connect_t *connect, int code)
     channel_start(bench->ends[0].channel);
 }
 
-static void on_turn_end(void *ctx, uint64_t now_ns)
+static void on_turn_end(void *ctx, uint64_t)
 {
     struct bench *bench = ctx;
-    (void)now_ns;
     for (unsigned i = 0; i < 2; i++) {
         if (bench->ends[i].channel != nullptr && !bench->ends[i].closed) {
             channel_flush(bench->ends[i].channel);

@@ -57,9 +57,8 @@ UNIT_WITH(test_link__x6_a_certificate_of_next_week_is_refused_both_ways,
     expect_refusal(bed, early, "not yet valid", "bad certificate");
 }
 
-static struct tls *of_another_authority(const struct link_bed *bed)
+static struct tls *of_another_authority(const struct link_bed *)
 {
-    (void)bed;
     struct papers authority = people_found(bed_identity.id);
     struct tls *tls = bed_tls(&authority, 2, people_now_s());
     people_free(&authority);

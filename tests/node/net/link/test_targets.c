@@ -12,18 +12,16 @@
 
 static struct link_targets *targets;
 
-static int setup(void **state)
+static int setup(void **)
 {
-    (void)state;
     targets = malloc(sizeof *targets);
     assert_non_null(targets);
     link_targets_init(targets);
     return 0;
 }
 
-static int teardown(void **state)
+static int teardown(void **)
 {
-    (void)state;
     link_targets_deinit(targets);
     free(targets);
     return 0;
