@@ -3,6 +3,8 @@
 #ifndef FSM_BASE_DIGITS_H_
 #define FSM_BASE_DIGITS_H_
 
+#include <stdckdint.h>
+
 #include "fsm/base/slice.h"
 
 /* Writes two lower-case digits for each byte and a NUL: 2 * len + 1 bytes in all. */
@@ -22,9 +24,8 @@ static inline bool decimal_parse(struct slice text, uint64_t *out_value)
 {
     uint64_t value = 0;
     for (size_t i = 0; i < text.len; i++) {
-        if (text.base[i] < '0' || text.base[i] > '9' ||
-            __builtin_mul_overflow(value, 10u, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(text.base[i] - '0'), &value)) {
+        if (text.base[i] < '0' || text.base[i] > '9' || ckd_mul(&value, value, 10u) ||
+            ckd_add(&value, value, (uint64_t)(text.base[i] - '0'))) {
             return false;
         }
     }

@@ -1,6 +1,7 @@
 /* Durations as text. Integer arithmetic only, so that 1.1s is exactly 1100 ms. */
 #include "fsm/base/duration.h"
 
+#include <stdckdint.h>
 #include <string.h>
 
 #include "fsm/base/units.h"
@@ -97,13 +98,13 @@ static bool scale_number(const char *number, size_t len, uint64_t unit_ms, uint6
     for (size_t i = 0; i < len; i++) {
         if (number[i] == '.') {
             is_fraction = true;
-        } else if (__builtin_mul_overflow(value, 10u, &value) ||
+        } else if (ckd_mul(&value, value, 10u) ||
                    !add_u64(value, (uint64_t)(number[i] - '0'), &value) ||
-                   (is_fraction && __builtin_mul_overflow(divisor, 10u, &divisor))) {
+                   (is_fraction && ckd_mul(&divisor, divisor, 10u))) {
             return false;
         }
     }
-    if (__builtin_mul_overflow(value, unit_ms, &value) || value % divisor != 0) {
+    if (ckd_mul(&value, value, unit_ms) || value % divisor != 0) {
         return false;
     }
     *out_ms = value / divisor;

@@ -5,6 +5,7 @@
 #ifndef FSM_BASE_UNITS_H_
 #define FSM_BASE_UNITS_H_
 
+#include <stdckdint.h>
 #include <stdint.h>
 
 #include "fsm/base/check.h"
@@ -38,7 +39,7 @@ static inline uint64_t ns_to_ms_ceil(uint64_t ns)
 static inline bool add_u64(uint64_t a, uint64_t b, uint64_t *out)
 {
     uint64_t sum;
-    if (__builtin_add_overflow(a, b, &sum)) {
+    if (ckd_add(&sum, a, b)) {
         return false;
     }
     *out = sum;

@@ -3,6 +3,7 @@
 #include "node/config/config_value.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -286,7 +287,7 @@ static bool parse_quantity(struct slice text, const struct unit *units, uint64_t
     struct slice name = slice_from(text.base + digits, text.len - digits);
     for (unsigned i = 0; units[i].name != nullptr; i++) {
         if (slice_equal(name, slice_text(units[i].name))) {
-            return !__builtin_mul_overflow(number, units[i].factor, out_number);
+            return !ckd_mul(out_number, number, units[i].factor);
         }
     }
     return false;

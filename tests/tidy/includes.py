@@ -128,8 +128,8 @@ PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/dispatch/memory/(budget|memory_gate)"
         r"|raft/replica/(replica(?=\.h)|batch|cluster_clock|read_index|change_rules))\.[ch]")
 
-FREESTANDING = {"stddef.h", "stdint.h", "limits.h", "stdarg.h", "float.h", "iso646.h",
-                "string.h", "stdlib.h", "inttypes.h"}
+FREESTANDING = {"stdckdint.h", "stddef.h", "stdint.h", "limits.h", "stdarg.h", "float.h",
+                "iso646.h", "string.h", "stdlib.h", "inttypes.h"}
 # Headers that a pure file has no business with: clocks, threads, sockets, files.
 IMPURE = (r"time\.h|sys/.*|netinet/.*|pthread\.h|threads\.h|unistd\.h|poll\.h|fcntl\.h"
           r"|signal\.h|netdb\.h|uv\.h")

@@ -3,6 +3,7 @@
 #include "node/api/resp/core/string_key.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "fsm/base/digits.h"
@@ -96,9 +97,8 @@ static bool read_time(const struct run *run, struct slice text, int form, int64_
     if (!read_integer(run, text, &number)) {
         return false;
     }
-    if (number < min ||
-        __builtin_mul_overflow(number, (form & TIME_SECONDS) != 0 ? 1000 : 1, &at_ms) ||
-        __builtin_add_overflow(at_ms, (form & TIME_ABSOLUTE) != 0 ? 0 : now_ms, &at_ms)) {
+    if (number < min || ckd_mul(&at_ms, number, (form & TIME_SECONDS) != 0 ? 1000 : 1) ||
+        ckd_add(&at_ms, at_ms, (form & TIME_ABSOLUTE) != 0 ? 0 : now_ms)) {
         resp_put_error(run->writer, "ERR invalid expire time in '%s' command", run->spec->name);
         return false;
     }
@@ -399,11 +399,11 @@ static void run_incr(const struct run *run)
     if (run->count > 1 && !read_integer(run, run->args[1], &step)) {
         return;
     }
-    if (__builtin_mul_overflow(step, run->spec->variant, &step)) {
+    if (ckd_mul(&step, step, run->spec->variant)) {
         (void)refuse(run, "ERR decrement would overflow");
     } else if (run->key->exists && !string_parse_integer(value_of(run->key), &number)) {
         (void)refuse(run, ERROR_INTEGER);
-    } else if (__builtin_add_overflow(number, step, &number)) {
+    } else if (ckd_add(&number, number, step)) {
         (void)refuse(run, "ERR increment or decrement would overflow");
     } else {
         char text[24];
