@@ -2,7 +2,6 @@
 #ifndef NODE_CONFIG_PASSWORD_H_
 #define NODE_CONFIG_PASSWORD_H_
 
-#include "fsm/base/check.h"
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 

@@ -7,7 +7,6 @@
 
 #include <stdint.h>
 
-#include "fsm/base/check.h"
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 

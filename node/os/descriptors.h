@@ -9,8 +9,6 @@
 
 #include <stdint.h>
 
-#include "fsm/base/check.h"
-
 /* Descriptors reserved for log segments, snapshots, small files, name lookups, listening sockets
  * and libuv. An idle node has 20 of them open. */
 #define DESCRIPTORS_RESERVED 40u

@@ -10,7 +10,6 @@
 
 #include <stdint.h>
 
-#include "fsm/base/check.h"
 #include "fsm/base/status.h"
 
 struct client_memory;

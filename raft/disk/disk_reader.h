@@ -7,7 +7,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "fsm/base/check.h"
 #include "fsm/base/status.h"
 
 #define DISK_READER_PIECE_LEN ((size_t)1024 * 1024)

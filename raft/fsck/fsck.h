@@ -22,7 +22,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "fsm/base/check.h"
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 

@@ -4,6 +4,7 @@
 
 #include <raft.h>
 
+#include "fsm/base/check.h"
 #include "raft/fsck/disk_error.h"
 #include "raft/fsck/fsck.h"
 

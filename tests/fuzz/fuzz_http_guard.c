@@ -7,6 +7,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "fsm/base/check.h"
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 static bool begins_with(struct slice host, const char *name)

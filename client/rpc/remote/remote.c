@@ -109,8 +109,8 @@ void remote_destroy(struct remote *remote)
     const struct remote_need need = {.deadline_ns = io_system()->now(nullptr) + REMOTE_FAREWELL_NS};
     int conn = -1;
     if (remote_must_close(remote) && remote_connect(remote, &need, &conn) == STATUS_OK) {
-        enum status st = remote_close_channel(remote, conn, need.deadline_ns, 0);
-        (void)st; /* nobody is left to tell */
+        /* Nobody is left to notify of a failure. */
+        (void)remote_close_channel(remote, conn, need.deadline_ns, 0);
         remote_conn_destroy(remote_detach(remote, conn));
     }
     while ((conn = take_spare(remote, SEARCH_LANE_RENEWAL)) >= 0) {

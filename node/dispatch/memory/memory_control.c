@@ -331,7 +331,7 @@ static void hand_over(struct memory_control *control)
     uint64_t target_id = health_monitor_transfer_target(control->monitor);
     if (target_id != 0 &&
         memory_notices_budget_of(control->notices, target_id) >= control->cluster_budget_len) {
-        enum status st = view_transfer_leadership(control->view, target_id);
-        (void)st; /* after a failure, the next attempt follows the pause */
+        /* After a failure, the next attempt follows the pause. */
+        (void)view_transfer_leadership(control->view, target_id);
     }
 }

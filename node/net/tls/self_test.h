@@ -6,8 +6,6 @@
 #ifndef NODE_NET_TLS_SELF_TEST_H_
 #define NODE_NET_TLS_SELF_TEST_H_
 
-#include "fsm/base/check.h"
-
 #define SELF_TEST_WHY_LEN 480u
 
 /* Tests OpenSSL by creating a key and certificates, as every node does, and if `sessions` is true

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "fsm/base/check.h"
 #include "tests/raft/one_node.h"
 #include "tests/unit.h"
 
