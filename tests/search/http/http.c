@@ -405,7 +405,7 @@ static const struct action {
     unsigned choice_count;
     const char *text;
 } actions[] = {
-    {sends_home, PATH_COUNT *VERB_COUNT, "Alice sends to HOME; 10 * path + verb ="},
+    {sends_home, (unsigned)PATH_COUNT * VERB_COUNT, "Alice sends to HOME; 10 * path + verb ="},
     {writes_away, VERB_COUNT, "Alice writes at AWAY; verb"},
     {hangs_up, CALLS_MAX, "Alice hangs up on call"},
     {grows_old, CALLS_MAX, "250 ms pass for call"},
