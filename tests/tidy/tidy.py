@@ -7,6 +7,7 @@ Looks at the files that git knows or would add. Rules:
 
   include      the table of includes.py, and our own headers are found by their path from the root
   banned       calls that overflow, race, see the wall clock, or stop release builds from checking
+  spelling     C is written as C23, except the installed headers and examples, which stay C11
   length       functions of at most 70 lines, 5 parameters; lines of at most 100 columns
   header       every source file and script starts with a comment that says what it is for
   guard        a header's include guard is its path
@@ -40,6 +41,11 @@ IMPOSED = {"request_on_access", "on_query_pair", "on_tls_message", "guard_io_loa
 BANNED = re.compile(
     r"(?<![\w.>])(strcpy|strcat|sprintf|vsprintf|strtok|atoi|rand|time|gettimeofday|sleep|usleep"
     r"|assert)\s*\("
+)
+INSTALLED_C = re.compile(r"(client|node)/(tenure\w*\.h|examples/.*)")
+OLD_SPELLING = re.compile(
+    r"\b(NULL|stdbool\.h|__attribute__|__typeof__|__builtin_\w+_overflow"
+    r"|_Alignas|_Noreturn|_Static_assert|_Thread_local)\b"
 )
 # Written in two parts so that this file does not break its own rule.
 LEFTOVER = re.compile(r"\b(FIX" r"ME|TO" r"DO)\b")
@@ -103,6 +109,13 @@ def check_calls(tree, path, text):
     code = c_source.blank(text)
     for match in BANNED.finditer(code):
         tree.error(path, c_source.line_of(code, match.start()), "banned", f"call of {match[1]}")
+
+
+def check_spelling(tree, path, text):
+    code = "" if INSTALLED_C.fullmatch(path) else c_source.blank(text)
+    for match in OLD_SPELLING.finditer(code):
+        tree.error(path, c_source.line_of(code, match.start()), "spelling",
+                   f"C23 replaces {match[1]}: see docs/design.md")
 
 
 def check_functions(tree, path, text):
@@ -216,6 +229,7 @@ def check_file(tree, path):
     if is_c:
         check_includes(tree, path, text)
         check_calls(tree, path, text)
+        check_spelling(tree, path, text)
         check_functions(tree, path, text)
     if path.endswith(".h"):
         check_guard(tree, path, text)
