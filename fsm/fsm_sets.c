@@ -92,11 +92,11 @@ void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_re
     namespace_set_purged(&fsm->table, ns, fsm->clock_ms);
 }
 
-bool fsm_query_had_set_version(const struct fsm *fsm, struct slice ns_name, struct slice name,
+bool fsm_query_had_set_version(const struct fsm *fsm, struct slice ns_name, struct slice owner_name,
                                uint64_t version)
 {
     const struct lease_namespace *ns = namespace_find(&fsm->table, ns_name);
-    const struct owner *owner = ns == nullptr ? nullptr : owner_find(ns, name);
+    const struct owner *owner = ns == nullptr ? nullptr : owner_find(ns, owner_name);
     if (owner == nullptr) {
         return version == fsm->owners.forgotten_version;
     }
