@@ -9,14 +9,18 @@ import pytest
 pytestmark = [pytest.mark.pure, pytest.mark.quick, pytest.mark.slow]
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
-TOOLS = ("awk basename bash cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail "
-         "tar tee true").split()
+TOOLS = ("awk basename bash cat cmp cp dirname env grep ln mkdir mktemp nproc realpath rm sed "
+         "sort stat tail tar tee true").split()
 # `has/NAME` and `offers/PACKAGE` hold versions. What has no such file is there, and new enough.
 STUBS = {
     "id": "echo 1000",
     "ninja": "",
     "gcc": "echo /",
     "cmake": 'echo "cmake version $(cat has/cmake || echo 4.1.0)"',
+    "python3": """case $2 in
+        venv) mkdir -p "$3/bin"; ln -s "$0" "$3/bin/python3" ;;
+        pip) echo "$*" >>pip-calls ;;
+        *) echo "$(cat "has/${0##*/}" || echo 3.13.5) $(realpath "$0")" ;; esac""",
     "pkgconf": 'cat "has/$2" || echo 99',
     "apt-cache": '[ "$1" = policy ] && echo "  Candidate: $(cat "offers/$2" || echo 99)"',
     "apt-get": 'case "$*" in *update) cp updates/* offers ;;'
