@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/python" "$0" "$@"'
 """Plays the story of a lease on three real nodes and compares each answer with what was expected.
 
 Usage: scripts/demo.py BUILD_DIRECTORY

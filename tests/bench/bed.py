@@ -1,5 +1,4 @@
 """What measurements share: the release build, clusters of processes, programs that print JSON."""
-import functools
 import json
 import os
 import pathlib
@@ -21,7 +20,6 @@ RETENTION_MS = 600_000  # of tombstones, by default
 # All that measures; linking every test as well would take minutes.
 TOOLS = ("bench_load", "bench_keeper", "bench_queue", "bench_sync", "virtual_hosts",
          "bench_clients", "bench_threads", "bench_slow_syncs")
-REQUIREMENTS = pathlib.Path(ROOT, "tests/bench/requirements.txt")
 
 
 def build(targets, setup=()):
@@ -72,19 +70,6 @@ def build_release(commit, is_static):
     return build_static(source, folder, linked) if is_static else folder
 
 
-@functools.cache
-def python_libraries() -> pathlib.Path:
-    """Returns a folder with the packages of requirements.txt. Debian's are years older."""
-    folder = pathlib.Path(ROOT, "build/bench/python")
-    stamp = folder / REQUIREMENTS.name
-    if not stamp.exists() or stamp.read_bytes() != REQUIREMENTS.read_bytes():
-        shutil.rmtree(folder, ignore_errors=True)
-        run_steps([sys.executable, "-m", "pip", "install", "--quiet", "--root-user-action=ignore",
-                   "--target", str(folder), "--requirement", str(REQUIREMENTS)])
-        shutil.copy(REQUIREMENTS, stamp)
-    return folder
-
-
 def run_steps(*commands):
     for command in commands:
         done = subprocess.run(command, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
@@ -100,8 +85,8 @@ def load_command(workload, connections, seconds, addresses, *options):
 
 def python_command(folder, system, address, way, callers, seconds=1):
     """A run of python_load.py, which keeps its byte code in that folder."""
-    return ["env", f"PYTHONPATH={python_libraries()}", sys.executable, "-X",
-            f"pycache_prefix={folder}/pycache", os.path.join(ROOT, "tests/bench/python_load.py"),
+    return [sys.executable, "-X", f"pycache_prefix={folder}/pycache",
+            os.path.join(ROOT, "tests/bench/python_load.py"),
             system, address, way, str(callers), str(seconds)]
 
 

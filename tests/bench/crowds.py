@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" -B "$0" "$@"'
 """What long lines cost, and how many callers come back from an outage: see crowd/README.md.
 
   tests/bench/crowds.py                       every client, shape and fault of the tables
@@ -20,6 +20,7 @@ import contextlib
 import dataclasses
 import functools
 import itertools
+import multiprocessing
 import os
 import resource
 import subprocess
@@ -153,7 +154,8 @@ def main():
         [os.path.join(HERE, "..", "ensure-built")], text=True).strip())
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     trees, missed = ["", *([options.against] if options.against else [])], []
-    with computing(options.busy), ProcessPoolExecutor(options.jobs) as pool:
+    forking = multiprocessing.get_context("fork")  # the workers need this process's settings
+    with computing(options.busy), ProcessPoolExecutor(options.jobs, forking) as pool:
         if "lines" in options.shapes:
             missed += run_lines(options, trees, pool)
         if set(options.shapes) - {"lines"}:

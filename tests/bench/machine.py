@@ -1,5 +1,6 @@
 """The machine: whether it is quiet, what it is, and which versions it has."""
 import datetime
+import importlib.metadata
 import os
 import platform
 import re
@@ -61,8 +62,8 @@ def describe(programs):
         "etcd": of_peer("etcd"),
         "redis": of_peer("redis-server"),
         "python": platform.python_version(),
-        "redis_py": pinned("requirements.txt", "(?m)^redis=="),
-        "hiredis": pinned("requirements.txt", "hiredis=="),
+        "redis_py": importlib.metadata.version("redis"),
+        "hiredis": importlib.metadata.version("hiredis"),
         "go_redis": pinned("go_load/go.mod", "go-redis/v9 v"),
         "redsync": pinned("go_load/go.mod", "redsync/v4 v"),
         "etcd_client": pinned("holders/go.mod", "etcd/client/v3 v"),

@@ -43,11 +43,11 @@ def spin(end_s):
 @contextlib.contextmanager
 def storm(address, end_s):
     """Two processes connect, and one for each core spins. Yields the count of connections."""
-    count = multiprocessing.Value("q")
-    processes = [multiprocessing.Process(target=connect_and_close, args=(address, end_s, count))
+    forking = multiprocessing.get_context("fork")  # a new interpreter would miss part of the storm
+    count = forking.Value("q")
+    processes = [forking.Process(target=connect_and_close, args=(address, end_s, count))
                  for _ in range(2)]
-    processes += [multiprocessing.Process(target=spin, args=(end_s,))
-                  for _ in range(os.cpu_count())]
+    processes += [forking.Process(target=spin, args=(end_s,)) for _ in range(os.cpu_count())]
     for process in processes:
         process.start()
     try:

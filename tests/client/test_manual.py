@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" "$0" "$@"'
 """Checks that help, completion and manual pages know what the programs accept.
 
 Usage: test_manual.py BUILD_DIRECTORY [--update]

@@ -191,9 +191,9 @@ def python_commands(bed, is_quick):
     script = f"{HERE}/driver.py"
     for flavour in ("asyncio", "uvloop"):
         yield flavour, [sys.executable, script, flavour]
-    if not is_quick and importlib.util.find_spec("gevent") and shutil.which("uwsgi-core"):
+    if not is_quick and all(map(importlib.util.find_spec, ("gevent", "pyuwsgi"))):
         yield "gevent", [sys.executable, "-m", "gevent.monkey", script, "blocking"]
-        yield "uwsgi", ["uwsgi-core", "--plugin", "python3", "--master", "--enable-threads",
+        yield "uwsgi", [f"{sys.prefix}/bin/uwsgi", "--master", "--enable-threads",
                         "--die-on-term", "--honour-stdin", "--socket", f"{bed.folder}/uwsgi.sock",
                         "--import", "uwsgi_driver", "--pyargv"]
         return

@@ -40,7 +40,7 @@ stop_all() {
     pids=
 }
 
-addresses=$(cd "${0%/*}/../cluster/support" && /usr/bin/python3 -Bc \
+addresses=$(cd "${0%/*}/../cluster/support" && ../../../scripts/python -Bc \
     'import harness; print(",".join(f"127.0.0.1:{harness.free_port()}" for _ in range(3)))')
 
 for component in libtenure libtenure-node; do

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" "$0" "$@"'
 """Checks that every header of the product compiles alone: it includes what it needs.
 
 Usage: headers.py COMPILER [OPTION...]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" -B "$0" "$@"'
 """Checks that `tenure doctor` tells of each lasting condition that a node logs.
 
 Usage: log_events.py

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" -B "$0" "$@"'
 """Checks that every method and operation is complete. Usage: methods.py
 
 A method of `enum proto_method` needs its row in the table, its entry in the list of

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" "$0" "$@"'
 """Checks that the sample configuration of docs/configuration.md is what `tenured` takes.
 
 Usage: sample_config.py TENURED

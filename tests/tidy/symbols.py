@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" "$0" "$@"'
 """Checks that archives of the state machine ask the system for nothing but memory and bytes.
 
 Usage: symbols.py ARCHIVE...

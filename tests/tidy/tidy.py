@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S /bin/sh -c 'exec "${0%/*}/../../scripts/python" "$0" "$@"'
 """Machine checks of the house rules: prints FILE:LINE: rule: text, exits 1 if anything is wrong.
 
 Usage: tidy.py [ROOT]

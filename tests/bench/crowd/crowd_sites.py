@@ -11,7 +11,6 @@ sys.path += [os.path.dirname(HERE), os.path.join(HERE, "..", "..", "holders")]
 
 import clients  # noqa: E402 the path comes first
 import peers  # noqa: E402
-from bed import python_libraries  # noqa: E402
 from harness import wait_until  # noqa: E402
 from holders_bed import HANG_S, HTTP_PORT, Bed  # noqa: E402
 from hosts import Network  # noqa: E402
@@ -81,10 +80,9 @@ class TenureSite(Bed):
 
 
 def prepare_peers(etcd, redis):
-    """Builds and installs what the cells share, before several of them run at once."""
+    """Builds what the cells share, before several of them run at once."""
     peers.choose(etcd, redis)
     peers.holders_program(os.environ["TENURE_BUILD"])
-    python_libraries()
 
 
 class PeerSite(contextlib.ExitStack):
@@ -138,7 +136,7 @@ class RedisSite(PeerSite):
         self.callback(self.redis.stop)
         command = [sys.executable, f"{HERE}/python_crowd.py", "redis",
                    f"redis://{self.network.address(0)}"]
-        return clients.Process(self, client, command, {"PYTHONPATH": str(python_libraries())})
+        return clients.Process(self, client, command, {})
 
     def pid(self, _host):
         return self.redis.process.pid

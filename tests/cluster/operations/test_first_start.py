@@ -3,6 +3,7 @@ import os
 import pathlib
 import socket
 import subprocess
+import sys
 
 import pytest
 
@@ -35,7 +36,7 @@ def run(command):
 @pytest.mark.slow
 def case_fresh_host():
     """With every default path, and with the sample configuration, a node starts and serves."""
-    fresh = [*unshare("--map-root-user", "--mount", "--net"), "/usr/bin/python3", "-c", FRESH_HOST]
+    fresh = [*unshare("--map-root-user", "--mount", "--net"), sys.executable, "-c", FRESH_HOST]
     for options in (["--advertise", "127.0.0.1:7420"], ["--config", str(SAMPLE)]):
         with Cluster(1, ready=False) as cluster:
             node = cluster.nodes[0]

@@ -1,5 +1,6 @@
 """The README and the manual work as written: see console.py for how their blocks are run."""
 import contextlib
+import importlib.util
 import json
 import os
 import pathlib
@@ -88,7 +89,7 @@ def sandboxes_of_tour():
 @pytest.mark.timeout(600)
 def case_manual_gateways():
     """The gateways have a network of their own, since the page uses fixed ports."""
-    if not shutil.which("uvicorn", path=os.defpath):
+    if not importlib.util.find_spec("uvicorn"):
         raise Skip("no uvicorn; `scripts/setup --all` installs it")
     if subprocess.run([f"{ROOT}/tests/container/base", "debian:trixie-slim"]).returncode != 0:
         raise Skip("there is no engine, or no image of Debian")

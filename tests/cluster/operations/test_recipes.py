@@ -171,7 +171,7 @@ def case_recipes_cron():
 def require_modules(*names):
     for name in names:
         if not importlib.util.find_spec(name):
-            raise Skip(f"no python3-{name}; `scripts/setup --all` installs it")
+            raise Skip(f"no {name}; `scripts/setup --all` installs it")
 
 
 def follow(shell, section):

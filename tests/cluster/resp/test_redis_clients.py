@@ -239,7 +239,6 @@ def case_manual_redis():
     """The page's tour, and its program that gets a fencing token."""
     if not shutil.which("redis-cli"):
         raise Skip("no redis-cli; `scripts/setup` installs it")
-    available(["redis-py"])
     count = follow_tour("docs/redis.md", "build/locks")
     with open(os.path.join(ROOT, "docs/redis.md"), encoding="utf-8") as page:
         program = re.search(r"```python\n([^`]*TENURE.TOKEN[^`]*)```", page.read())[1]

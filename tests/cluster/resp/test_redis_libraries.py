@@ -16,7 +16,7 @@ from console import ROOT
 from cuts import set_cut
 from harness import Skip, TestFailure, check, free_port, wait_until
 from lock_clients import (FOLDER, LIBRARIES, LockClient, command_of, go, java_with_libraries,
-                          node_folder, python_with_libraries)
+                          node_folder, python_with)
 from proxy import Proxy
 from redis_options import metric, write
 from redis_port import (BUILD, Error, Wire, current_server, redis_cluster, redis_server,
@@ -312,8 +312,7 @@ def run_example(language, cluster, change=lambda text: text):
         os.symlink(node_folder() / "node_modules", f"{cluster.folder}/node_modules")
         command = ["node", path]
     else:
-        command = [*(java_with_libraries() if language == "java" else [python_with_libraries()]),
-                   path]
+        command = [*(java_with_libraries() if language == "java" else [python_with("newer")]), path]
     return subprocess.run(command, env={**os.environ, "REDIS_PASSWORD": PASSWORD}, text=True,
                           capture_output=True, timeout=HANG_S, check=False)
 
@@ -403,16 +402,15 @@ def case_redis_rueidis_timeout():
 @pytest.mark.pure
 def test_the_manual_names_the_pinned_versions():
     pins = "".join((FOLDER / name).read_text("utf-8") for name in (
-        "requirements.txt", "package.json", "pom.xml", "go.mod", "newer.mod"))
+        "older.txt", "newer.txt", "package.json", "pom.xml", "go.mod", "newer.mod"))
     page = pathlib.Path(ROOT, "docs/redis.md").read_text("utf-8")
     table = re.search(r"^\| Python \|.*(?=^\| PHP)", page, re.DOTALL | re.MULTILINE)[0]
-    of_debian = {("redis-py", "4.3"), ("django-redis", "5.2")}
     packages = {"redis-py": "redis=", "valkey-py": "valkey=", "node-redis": '"redis"',
                 "Integration": "spring-integration-redis", "Lettuce": "lettuce-core",
                 "ShedLock": "shedlock-provider-redis-spring"}
     named = re.findall(r"([\w@/-]+) (\d+\.\d+)(?: and (\d+\.\d+))?", table)
     assert len(named) > 20
-    for name, version in {(name, one) for name, *all_ in named for one in all_ if one} - of_debian:
+    for name, version in {(name, one) for name, *all_ in named for one in all_ if one}:
         between = r"(/v\d+)?(\W+(artifactId|version))*\W+v?"
         pin = f"{packages.get(name, name)}{between}{re.escape(version)}\\."
         assert re.search(pin, pins, re.IGNORECASE), (name, version)

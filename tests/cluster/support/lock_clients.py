@@ -6,7 +6,6 @@ variable SENTINELS lists ports, the process finds its server through them. Where
 its own values, VALUE only names the lock within the process.
 """
 import functools
-import importlib.util
 import json
 import os
 import pathlib
@@ -32,7 +31,6 @@ LIBRARIES = {
              "@sesamecare-oss/redlock", "redis-semaphore"),
     "java": ("Jedis", "Lettuce", "Spring Integration", "ShedLock", "ShedLock safeUpdate"),
     "go": ("newer redsync", "newer redislock", "rueidislock")}
-PYTHON = "3.15"
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]  # for a quick start
 
 
@@ -54,22 +52,13 @@ def go_program(age):
     return program
 
 
-def newest_python():
-    """Debian's Python is too old for some of the libraries."""
-    if shutil.which(f"python{PYTHON}"):
-        return f"python{PYTHON}"
-    if not shutil.which("micromamba"):
-        raise Skip(f"there is no python{PYTHON}, and no micromamba to install it")
-    create = ["micromamba", "create", "--yes", "--prefix", "./prefix", "--override-channels",
-              "--channel", "conda-forge", f"python={PYTHON}"]
-    return str(install("interpreter", ([], create)) / "prefix/bin/python")
-
-
 @functools.cache
-def python_with_libraries():
-    pip = ["venv/bin/python", "-m", "pip", "install", "--no-deps", "-r", "requirements.txt"]
-    return install("python", ([], [newest_python(), "-m", "venv", "--clear", "venv"]),
-                   ([FOLDER / "requirements.txt"], pip)) / "venv/bin/python"
+def python_with(age):
+    """newer.txt pins the libraries' latest releases, and older.txt those of Debian 12."""
+    create = [os.path.realpath(sys.executable), "-m", "venv", "--clear", "venv"]
+    pip = ["venv/bin/python", "-m", "pip", "install", "--no-deps", "-r", f"{age}.txt"]
+    folder = install(f"python-{age}", ([], create), ([FOLDER / f"{age}.txt"], pip))
+    return folder / "venv/bin/python"
 
 
 @functools.cache
@@ -97,21 +86,15 @@ def java_with_libraries():
 @functools.cache
 def command_of(name):
     if name in LIBRARIES["python"]:
-        return [python_with_libraries(), FOLDER / "locks.py", name]
+        return [python_with("newer"), FOLDER / "locks.py", name]
     if name in LIBRARIES["node"]:
         return ["node", node_folder() / "locks.mjs", name]
     if name in (*LIBRARIES["java"], "Redisson"):
         return [*java_with_libraries(), "Locks", name]
     if name.startswith("rueidislock"):
         return [go_program("newer"), name]
-    if name == "redis-py":
-        if not importlib.util.find_spec("redis"):
-            raise Skip("no redis-py; `scripts/setup` installs it")
-        return [sys.executable, FOLDER / "locks.py", name]
-    if name == "django-redis":
-        if not importlib.util.find_spec("django_redis"):
-            raise Skip("no django-redis; `scripts/setup --all` installs it")
-        return [sys.executable, FOLDER / "locks.py", name]
+    if name in ("redis-py", "django-redis"):
+        return [python_with("older"), FOLDER / "locks.py", name]
     if name == "redis-rb":
         if not shutil.which("ruby") or subprocess.run(
                 ["ruby", "-rredis", "-e", ""], capture_output=True, check=False).returncode:

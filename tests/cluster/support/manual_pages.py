@@ -18,19 +18,19 @@ def temporary_folder(name=None):
 def checkout(cluster_folder, prefix=(), installed=True):
     """A shell in a checkout that has nothing but the Python package and what scripts/demo builds.
 
-    With `installed`, it has run the line of installing.md that puts both on its paths, and has
-    moved to an empty directory, as a reader without a checkout would have. The checkout's path is
-    longer than a socket's may be.
+    With `installed`, it is in this test's virtual environment, has run the line of installing.md
+    that puts both on its paths, and has moved to an empty directory, as a reader without a checkout
+    would have. The checkout's path is longer than a socket's may be.
     """
     build = os.environ["TENURE_BUILD"]
     with temporary_folder(108 * "x") as source, temporary_folder() as empty:
-        for link, target in (("build/dev", build), ("client/python", f"{ROOT}/client/python")):
-            pathlib.Path(source, link).parent.mkdir()
+        for link, target in (("build/dev", build), ("build/venv", sys.prefix),
+                             ("client/python", f"{ROOT}/client/python"),
+                             ("scripts/python", f"{ROOT}/scripts/python")):
+            pathlib.Path(source, link).parent.mkdir(exist_ok=True)
             pathlib.Path(source, link).symlink_to(target)
         folder = empty if installed else source
-        # Under tests/python/matrix, the pages' `python3` is that of the virtual environment.
-        is_virtual = sys.prefix != sys.base_prefix
-        shell = Shell(prefix, folder, is_virtual * f"{sys.prefix}/bin:" + os.defpath)
+        shell = Shell(prefix, folder, f"{sys.prefix}/bin:{os.defpath}" if installed else os.defpath)
         try:
             if installed:
                 page = pathlib.Path(ROOT, "docs/installing.md").read_text("utf-8")

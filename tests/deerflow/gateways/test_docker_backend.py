@@ -1,11 +1,12 @@
 """DeerFlow's local Docker backend, which its provider uses unless it has a provisioner.
 
 Its sandboxes publish ports on loopback, so the test starts an engine of its own inside the suite's
-network namespace. The image has nothing but the stand-in, and gets Python from the host's /usr.
+network namespace. The image has nothing but the stand-in, and gets Python from the host.
 """
 import os
 import shutil
 import subprocess
+import sys
 import tarfile
 
 import pytest
@@ -49,13 +50,15 @@ def image(engine):
         tar.add(HERE / "stand_ins.py", "sandbox.py")
         for name in filter(os.path.islink, ("/lib", "/lib64")):
             tar.add(name)
-    subprocess.run(["docker", "import", "--change", 'CMD ["/usr/bin/python3", "/sandbox.py"]',
+    python = os.path.realpath(sys.executable)
+    subprocess.run(["docker", "import", "--change", f'CMD ["{python}", "/sandbox.py"]',
                     tar.name, "stand-in"], check=True)
     return "stand-in"
 
 
 def test_containers_outlive_their_gateways_and_are_reaped(image):
-    mounts = [{"host_path": "/usr", "container_path": "/usr", "read_only": True}]
+    mounts = [{"host_path": path, "container_path": path, "read_only": True}
+              for path in sorted({"/usr", os.path.realpath(sys.base_prefix)})]
     with Fleet(Plugin, image=image, mounts=mounts) as fleet:
         fleet.callback(fleet.print_logs)
         stopped, killed, survivor = fleet.start().gateways

@@ -1,7 +1,7 @@
 """Locks with a Python library, as ../lock_clients.py tells it to: `locks.py LIBRARY URL`.
 
 Each library is a function that connects, and returns `run(verb, key, value, ttl_s)`. It imports
-what it needs itself, since Debian's Python has only redis-py and django-redis.
+what it needs itself, since older.txt has only redis-py and django-redis.
 """
 import asyncio
 import contextlib

@@ -7,6 +7,6 @@ try:
     import msgpack  # type: ignore  # noqa: F401
 except ModuleNotFoundError as missing:
     raise ModuleNotFoundError(
-        f"tenure needs msgpack, which {sys.executable} lacks; install it with pip, or on Debian "
-        "use /usr/bin/python3 with the package python3-msgpack",
+        f"tenure needs msgpack, which {sys.executable} lacks; install it with pip, or in a "
+        "checkout run the program with scripts/python",
         name=missing.name) from None
