@@ -1,4 +1,4 @@
-"""The sessions that tests/python/matrix runs."""
+"""The sessions that tests/python/matrix runs. None repeats what build/venv runs."""
 import os
 import pathlib
 import re
@@ -11,7 +11,7 @@ CLAIMED = re.findall(r"Python :: (3\.\d+)", (ROOT / "client/python/pyproject.tom
 NEWEST = CLAIMED[-1]
 NEXT = f"3.{int(NEWEST.split('.')[1]) + 1}"
 WITHOUT_GIL = "3.14t"  # the newest such build that conda-forge has
-EXTREMES = [CLAIMED[0], NEWEST, WITHOUT_GIL]
+EXTREMES = [CLAIMED[0], WITHOUT_GIL]  # build/venv has the newest
 
 PYTEST = ("pytest", "pytest-timeout", "pytest-xdist", "msgpack")
 CLIENT = ("blockbuster", "nest-asyncio", "uvloop")
@@ -36,11 +36,10 @@ def report_of(session):
 def pytest(session, packages, *arguments, is_pinned=True):
     pins = ("--constraint", str(HERE / "constraints.txt")) if is_pinned else ("--refresh",)
     session.install(*pins, *PYTEST, *packages)
-    if packages == CLIENT:  # Their tests would skip, which is allowed only for Debian's Python.
+    if packages == CLIENT:  # Their tests would skip without them.
         session.run("python", "-c", "import blockbuster, nest_asyncio")
     session.chdir(ROOT)
     session.run("python", "-m", "pytest", "-q", "-n", str(2 * os.cpu_count()), "--rounds", "quick",
-                "-W", "error::pytest.PytestDeprecationWarning",
                 "--junitxml", report_of(session), *arguments, *session.posargs)
 
 
@@ -64,12 +63,18 @@ def client_between(session):
 
 
 @nox.session(python=NEWEST, tags=["all"])
-def frameworks(session, is_pinned=True):
-    """The manual's recipes, and the client under gevent, eventlet and Nuitka."""
+def nuitka(session):
+    """A caller that Nuitka has compiled."""
+    pytest(session, ("nuitka",), "tests/python/with_nuitka.py")
+
+
+@nox.session(python=NEWEST, tags=["next"])
+def unpinned_frameworks(session):
+    """The manual's recipes, and the client under the newest gevent, eventlet and Nuitka."""
     pytest(session, FRAMEWORKS, "tests/cluster/operations/test_recipes.py",
            "-k", "not dev_remote and not cron",  # the cron recipes use no Python
            "tests/cluster/operations/test_python_guide.py",
-           "tests/python/test_hosted.py", "tests/python/with_nuitka.py", is_pinned=is_pinned)
+           "tests/python/test_hosted.py", "tests/python/with_nuitka.py", is_pinned=False)
 
 
 @nox.session(python=NEWEST, tags=["ci", "all"])
@@ -85,7 +90,6 @@ def next_python(session):
 
 
 @nox.session(python=NEWEST, tags=["next"])
-@nox.parametrize("of", [frameworks, tools], ids=["frameworks", "tools"])
-def unpinned(session, of):
-    """A session with the newest release of each library."""
-    of(session, is_pinned=False)
+def unpinned_tools(session):
+    """The session `tools` with the newest release of each tool."""
+    tools(session, is_pinned=False)

@@ -49,7 +49,7 @@ def check_installation(target, environment):
     assert os.path.exists(os.path.join(target, "tenure", "py.typed"))
     [info] = glob.glob(os.path.join(target, "tenure-*.dist-info"))
     with open(os.path.join(info, "METADATA"), encoding="utf-8") as metadata:
-        assert "License: Apache-2.0" in metadata.read()
+        assert "License-Expression: Apache-2.0" in metadata.read()
     assert glob.glob(os.path.join(info, "**", "LICENSE"), recursive=True)
 
 

@@ -1,5 +1,5 @@
 """The package under today's builders, installers and type checkers. Only tests/python/matrix runs
-this, since it needs them. test_installed.py has Debian's setuptools and pip."""
+this, since it needs them."""
 import os
 import pathlib
 import re
@@ -25,10 +25,7 @@ class Logging(tenure.Client):
     def release(self, key: str, **options: typing.Any) -> tenure.Outcome:
         return super().release(key, **options)
 
-P = typing.ParamSpec("P")
-T = typing.TypeVar("T")
-
-def retry(function: typing.Callable[P, T]) -> typing.Callable[P, T]:
+def retry[**P, T](function: typing.Callable[P, T]) -> typing.Callable[P, T]:
     return function
 
 tenure.Client.take = retry(tenure.Client.take)  # type: ignore[method-assign]  # ty: ignore
@@ -58,8 +55,8 @@ def test_archives_build_without_a_deprecation(source, tmp_path):
 def test_builds_with_the_oldest_setuptools_that_it_allows(source, tmp_path):
     [oldest] = re.findall(r'"setuptools>=([\d.]+)"', (PACKAGE / "pyproject.toml").read_text())
     python = tmp_path / "old/bin/python"
-    run("uv", "venv", "--python", "/usr/bin/python3", tmp_path / "old")
-    run("uv", "pip", "install", "--python", python, f"setuptools=={oldest}", "wheel")
+    run("uv", "venv", "--python", sys.executable, tmp_path / "old")
+    run("uv", "pip", "install", "--python", python, f"setuptools=={oldest}")
     run("uv", "pip", "install", "--python", python, "--no-build-isolation", "--no-cache",
         "--no-deps", "--target", tmp_path / "target", source["git"])
     check_installation(f"{tmp_path}/target", {"PYTHONPATH": f"{tmp_path}/target"})

@@ -16,8 +16,8 @@ ADDRESS = b"127.0.0.1:1"  # where nobody listens
 
 def tls_context():
     """Greets as a node does. A node refuses a greeting that prefers another curve than X25519,
-    which openssl.cnf may ask of clients. Python 3.11 cannot name that curve, so the case's own
-    process drops those settings; the nodes keep them."""
+    which openssl.cnf may ask of clients. So the case's own process drops those settings; the
+    nodes keep them."""
     ctypes.CDLL("libcrypto.so.3").CONF_modules_unload(1)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
