@@ -27,8 +27,9 @@ CASES = [
     ("clang-tidy", "tests/x/test_x.c", REDUNDANT, "misc-redundant-expression"),
     ("clang-tidy", "tests/x/bed.h", REDUNDANT, "misc-redundant-expression"),
     ("clang-tidy", "client/examples/x.c", REDUNDANT, "misc-redundant-expression"),
-    ("flake8", "tests/x/test_x.py", "import os\n", "F401"),
-    ("flake8", "tests/x/run", "#!/usr/bin/python3\nimport os\n", "F401"),
+    ("ruff", "tests/x/test_x.py", "import os\n", "unused-import"),
+    ("ruff", "tests/x/run", "#!/usr/bin/env python3\nimport os\n", "unused-import"),
+    ("ruff", "tests/x/test_y.py", "a=1\n", "missing-whitespace-around-operator"),
     ("mypy", "scripts/x.py", "def untyped():\n    pass\n", "no-untyped-def"),
     ("mypy", "client/python/tests/x.py", "def untyped():\n    pass\n", None),
     ("shellcheck", "tests/x/run", "#!/bin/bash\necho $1\n", "SC2086"),
@@ -74,12 +75,12 @@ def test_a_planted_fault_is_found_unless_excepted(linter, path, text, finding):
 def test_changed_leaves_out_what_is_committed(monkeypatch):
     monkeypatch.setenv("TENURE_WERROR", "1")
     files = {"tests/x/test_x.py": "import os\n", "tests/lint/exceptions": ""}
-    assert lint("flake8", files, "--changed").returncode == 1
-    assert lint("flake8", files, "--changed", commit=True).returncode == 0
-    assert lint("flake8", files, commit=True).returncode == 1
+    assert lint("ruff", files, "--changed").returncode == 1
+    assert lint("ruff", files, "--changed", commit=True).returncode == 0
+    assert lint("ruff", files, commit=True).returncode == 1
 
 
 def test_findings_in_changed_files_only_warn_a_user(monkeypatch):
     monkeypatch.delenv("TENURE_WERROR", raising=False)
-    seen = lint("flake8", {"x.py": "import os\n", "tests/lint/exceptions": ""}, "--changed")
-    assert seen.returncode == SKIPPED and "F401" in seen.stdout
+    seen = lint("ruff", {"x.py": "import os\n", "tests/lint/exceptions": ""}, "--changed")
+    assert seen.returncode == SKIPPED and "unused-import" in seen.stdout

@@ -11,7 +11,6 @@ import types
 
 import pytest
 
-import tenure
 import tenure.aio
 from tenure._internal.rpc.tasks import Tasks
 from tenure._internal.rpc.threads import THREADS

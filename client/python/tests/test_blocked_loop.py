@@ -5,7 +5,6 @@ import threading
 
 import pytest
 
-import tenure
 import tenure.aio
 from keeper_bed import wait_for
 from tenure._internal.rpc import blocked_loop

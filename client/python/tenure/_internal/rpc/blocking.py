@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
 
 from tenure._internal.rpc.threads import run
 
@@ -46,7 +46,7 @@ def blocking(verb: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _T]]) -> M
         return run(verb(self._core, *arguments, **options))
 
     _describe(method, verb)
-    return cast("Method[_P, _T]", method)
+    return method
 
 
 def blocking_iterator(
@@ -64,7 +64,7 @@ def blocking_iterator(
             yield item
 
     _describe(method, verb)
-    return cast("Method[_P, Iterator[_T]]", method)
+    return method
 
 
 def _describe(method: Any, verb: Any) -> None:
