@@ -15,7 +15,8 @@ import signal
 import subprocess
 import tempfile
 import time
-from typing import Callable, NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple
 
 import golang
 from harness import Cluster, TestFailure, check

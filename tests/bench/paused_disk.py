@@ -4,7 +4,7 @@ import os
 import subprocess
 import tempfile
 import time
-from typing import Callable
+from collections.abc import Callable
 
 from failover import REST_S, TUNED
 from harness import Cluster, check, wait_until

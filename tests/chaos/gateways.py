@@ -10,7 +10,7 @@ import os
 import pathlib
 import signal
 import time
-from typing import Callable, Iterator
+from collections.abc import Callable, Iterator
 
 from containers import Container
 from harness import check, wait_until

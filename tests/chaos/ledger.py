@@ -18,7 +18,8 @@ import random
 import re
 import socket
 import threading
-from typing import Iterator, NamedTuple, Sequence
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from harness import check, wait_until
 

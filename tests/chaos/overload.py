@@ -6,7 +6,7 @@ import os
 import random
 import signal
 import threading
-from typing import Callable, Iterator
+from collections.abc import Callable, Iterator
 
 from containers import Container, Deployment, run
 from api import Api, ApiError

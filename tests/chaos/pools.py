@@ -12,7 +12,7 @@ import random
 import sys
 import threading
 import time
-from typing import Iterator
+from collections.abc import Iterator
 
 from containers import Container
 from harness import check

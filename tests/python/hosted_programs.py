@@ -8,7 +8,8 @@ import os
 import signal
 import sys
 import time
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 TTL_MS = 3000
 LONG_MS = 600_000

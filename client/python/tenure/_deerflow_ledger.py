@@ -20,8 +20,8 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from collections.abc import Iterator, Mapping
-from typing import Any, Callable
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
 
 from tenure._deerflow_breaker import Breaker
 from tenure._internal.protocol import rules

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Any, Union
+from typing import Any
 
-Duration = Union[int, float, timedelta]
+Duration = int | float | timedelta
 """Milliseconds as an int or a whole float, or a timedelta."""
 
 _MILLISECOND = timedelta(milliseconds=1)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from types import TracebackType
-from typing import Callable, Iterator
 
 from tenure._internal.keeper import election as core
 from tenure._internal.keeper.election import Leader

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from types import TracebackType
-from typing import Callable
 
 from tenure._internal.keeper import keeper as core
 from tenure._internal.keeper.engine import Listener

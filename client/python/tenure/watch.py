@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from types import TracebackType
-from typing import Iterator
 
 from tenure._internal.rpc import watch as core
 from tenure._internal.rpc.blocked_loop import warn_if_on_loop

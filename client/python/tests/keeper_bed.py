@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import queue
 import time
-from typing import Callable
+from collections.abc import Callable
 
 from tenure import Client, Event, EventKind, Keeper, Kind, now_ns
 

@@ -13,7 +13,8 @@ import subprocess
 import sys
 import threading
 import unicodedata
-from typing import Any, Callable, Iterator
+from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 

@@ -128,6 +128,11 @@ def connecting(request):
     return make
 
 
+def address_of(server):
+    host, port = server.place
+    return f"{host}:{port}"
+
+
 def test_every_name_stays_usable_when_the_resolver_goes_silent(served, link, resolver, connecting):
     links = {name: link() for name in "abc"}
     resolver.places = {name: [one.place] for name, one in links.items()}
@@ -157,7 +162,7 @@ def test_a_name_is_looked_up_again_before_its_old_addresses_are_used_up(
 
 def test_an_address_that_has_ended_a_connection_is_not_the_first_to_be_tried(served, link):
     links = [link(), link()]
-    with Client(url_of(served, ",".join("%s:%d" % one.place for one in links))) as client:
+    with Client(url_of(served, ",".join(address_of(one) for one in links))) as client:
         client.hello()
         pool = client._core._pool
         place = pool.remote.nodes.chosen.address.place
@@ -170,7 +175,7 @@ def test_an_address_that_has_ended_a_connection_is_not_the_first_to_be_tried(ser
 @pytest.mark.slow
 def test_a_silent_connection_is_kept_while_no_other_is_answered(served, link):
     slow = link()
-    client = Client(url_of(served, "%s:%d" % slow.place), deadline_ms=20_000)
+    client = Client(url_of(served, address_of(slow)), deadline_ms=20_000)
     with client, ThreadPoolExecutor() as pool:
         client.hello()
         slow.is_silent, slow.stalled = True, slow.accepted
@@ -183,7 +188,7 @@ def test_a_silent_connection_is_kept_while_no_other_is_answered(served, link):
 @pytest.mark.slow
 def test_a_silent_connection_is_left_for_a_new_one_to_the_same_node(served, link):
     dead = link()
-    with Client(url_of(served, "%s:%d" % dead.place), deadline_ms=20_000) as client:
+    with Client(url_of(served, address_of(dead)), deadline_ms=20_000) as client:
         client.hello()
         dead.stalled = dead.accepted
         assert client.claim("moved", ttl_ms=1000).ok
@@ -193,7 +198,7 @@ def test_a_silent_connection_is_left_for_a_new_one_to_the_same_node(served, link
 def test_the_connection_that_ends_a_silence_is_not_left_with_the_silent_ones(
         served, link, monkeypatch):
     dead, logins, meet = link(), [], Nodes.meet
-    with Client(url_of(served, "%s:%d" % dead.place), deadline_ms=20_000) as client:
+    with Client(url_of(served, address_of(dead)), deadline_ms=20_000) as client:
         client.hello()
         monkeypatch.setattr(Nodes, "meet", lambda *own: logins.append(meet(*own)) or logins[-1])
         dead.stalled = dead.accepted
@@ -208,7 +213,7 @@ def test_a_silent_dial_does_not_hide_why_the_node_was_left(served, link, monkeyp
         note(connection, reply)
 
     port, note = link(), RemoteConnection.note
-    with Client(url_of(served, "%s:%d" % port.place), deadline_ms=20_000) as client:
+    with Client(url_of(served, address_of(port)), deadline_ms=20_000) as client:
         client.hello()
         monkeypatch.setattr(RemoteConnection, "note", quarantine)
         with pytest.raises(UnavailableError, match="no answer; .*, earlier: quarantined"):
@@ -239,7 +244,7 @@ def test_a_corrected_token_file_is_not_blamed(served, link, tmp_path, fault):
     port, file, right = link(), tmp_path / "token", Path(served.token).read_text()
     token = right.split()[0]
     file.write_text(right.replace(token, "tenure_" + 64 * "0") if fault == "token" else token)
-    client = Client("tenure://%s:%d?token_file=%s" % (*port.place, file))
+    client = Client(f"tenure://{address_of(port)}?token_file={file}")
     with pytest.raises(DeniedError):
         client.hello()
     file.write_text(right)
@@ -264,7 +269,7 @@ def test_a_token_file_that_has_appeared_is_not_blamed_at_a_socket(served, fake, 
 def test_the_callers_of_a_client_share_one_search(served, link):
     silent = link()
     silent.is_silent = True
-    client = Client(url_of(served, "%s:%d" % silent.place))
+    client = Client(url_of(served, address_of(silent)))
     with ThreadPoolExecutor(9) as pool:
         first = pool.submit(client.hello, deadline_ms=1900)
         wait_for(lambda: silent.accepted, "the search begins")
@@ -288,19 +293,19 @@ def test_the_late_answer_to_a_probe_costs_no_connection(served, link, kind):
         return counts
 
     distant = link(delay_s=0.8)
-    client = kind(url_of(served, "%s:%d" % distant.place), deadline_ms=60_000)
+    client = kind(url_of(served, address_of(distant)), deadline_ms=60_000)
     first, second = asyncio.run(call_twice())
     assert second == first
 
 
 @pytest.mark.slow
 def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):
-    assert Client(url_of(served, "%s:%d" % link(delay_s=1.1).place), deadline_ms=60_000).hello()
+    assert Client(url_of(served, address_of(link(delay_s=1.1))), deadline_ms=60_000).hello()
 
 
 @pytest.mark.slow
 def test_the_kernel_measures_the_way_to_a_proxy_and_replies_the_way_to_the_node(served, link):
-    with Client(url_of(served, "%s:%d" % link(delay_s=0.3).place), deadline_ms=60_000) as client:
+    with Client(url_of(served, address_of(link(delay_s=0.3))), deadline_ms=60_000) as client:
         client.hello()
         distance = client._core._pool.remote.pace.distance
         assert 0 < distance._paths_ns[0] < 300 * 10**6 <= distance.round_trip_ns()
@@ -384,7 +389,7 @@ def stuck(served, link):
     """A client of which many threads wait for connections that get no answer. New ones get one."""
     path = link()
     path.is_silent = True
-    client = Client(url_of(served, "%s:%d" % path.place), deadline_ms=60_000)
+    client = Client(url_of(served, address_of(path)), deadline_ms=60_000)
     with client, ThreadPoolExecutor(20) as pool:
         calls = [pool.submit(client.hello) for _ in range(20)]
         wait_for(lambda: path.accepted, "the search begins")
@@ -453,7 +458,7 @@ def test_a_stopped_event_loop_holds_up_no_other(served, link, monkeypatch):
 
     path = link()
     path.is_silent = True
-    client = aio.Client(url_of(served, "%s:%d" % path.place), deadline_ms=20_000)
+    client = aio.Client(url_of(served, address_of(path)), deadline_ms=20_000)
     with contextlib.closing(asyncio.new_event_loop()) as stopped:
         with monkeypatch.context() as patch:  # On a busy machine it could seem to stop too early.
             patch.setattr("tenure._internal.rpc.pace._STOPPED_NS", WAIT_S * 10**9)
@@ -502,7 +507,7 @@ def test_a_refusal_costs_a_crowd_few_dials(served, link, environment, kind):
     if kind == "gevent":
         pytest.importorskip("gevent")
     path = link()
-    command = [sys.executable, "-c", CROWD, url_of(served, "%s:%d" % path.place), kind]
+    command = [sys.executable, "-c", CROWD, url_of(served, address_of(path)), kind]
     with subprocess.Popen(command, env=environment, text=True, stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE) as program:
         program.stdout.readline()

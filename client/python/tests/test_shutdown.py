@@ -4,7 +4,7 @@ alone, and nothing hangs."""
 from __future__ import annotations
 
 import threading
-from typing import Callable
+from collections.abc import Callable
 
 import pytest
 

@@ -152,12 +152,13 @@ def case_why_of_redis_locks():
                       changing.ask("SET", "k", number, "NX", "PX", 1000) is None, "two holders")
             answer = why(node, "k", ns="redis:0")
             check(sorted(columns(answer["contenders"], "owner", "address")) == [
-                (value, "%s:%d" % wire.socket.getsockname())
+                (value, "{}:{}".format(*wire.socket.getsockname()))
                 for value, wire in (("4", changing), ("same", steady))], answer)
             steady.ask("DEL", "k")
             deleted = why(node, "k", ns="redis:0")
             check(columns([deleted["ended"][0], *noted(deleted, "released")], "address") ==
-                  [("%s:%d" % wire.socket.getsockname(),) for wire in (holder, steady)], deleted)
+                  [("{}:{}".format(*wire.socket.getsockname()),) for wire in (holder, steady)],
+                  deleted)
         check(columns(answer["ended"], "cause", "port") == [("expired", "redis")], answer)
         wait_until(lambda: logged([node], "lease_ended", "owner=first-se "), "the log has it")
         check(": expired" in cluster.cli(node, "describe", "k", "--why")[1], "needs a namespace")

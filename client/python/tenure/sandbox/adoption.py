@@ -16,8 +16,8 @@ then stops it at once.
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Mapping, Sequence
 
 from tenure import now_ns
 from tenure.sandbox.backend import Health, Instance

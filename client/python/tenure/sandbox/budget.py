@@ -13,8 +13,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Iterator
 from contextvars import ContextVar
-from typing import Iterator
 
 from tenure import now_ns
 from tenure.sandbox.config import Config

@@ -7,8 +7,9 @@ import hashlib
 import json
 import os
 import re
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Sequence
+from typing import Any
 
 # ssh as a wrapper, or one of Podman's ways to another machine.
 _REMOTE = re.compile(r"\bssh\s|-remote\b|\s-r\b|--connection\b")

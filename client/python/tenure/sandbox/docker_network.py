@@ -6,8 +6,9 @@ import contextlib
 import ipaddress
 import os
 import socket
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Sequence
+from typing import Any
 
 from tenure.sandbox.errors import BackendError
 

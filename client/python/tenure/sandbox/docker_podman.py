@@ -7,7 +7,7 @@ and ``inspect`` say "running" for ever, also with ``--sync``.
 from __future__ import annotations
 
 import re
-from typing import Awaitable, Callable
+from collections.abc import Awaitable, Callable
 
 from tenure.sandbox.errors import BackendError
 

@@ -14,8 +14,9 @@ import io
 import re
 import socket
 import ssl
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import Mapping, cast
+from typing import cast
 from urllib.parse import urlsplit
 
 from tenure.sandbox.backend import Health, Instance

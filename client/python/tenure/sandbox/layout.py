@@ -15,8 +15,9 @@ import errno
 import os
 import re
 import stat
+from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
-from typing import BinaryIO, Literal, Sequence
+from typing import BinaryIO, Literal
 
 from tenure import derive_id
 from tenure.sandbox.config import invalid

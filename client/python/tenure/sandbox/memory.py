@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import uuid
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Sequence
 
 from tenure.sandbox.backend import Instance, check_name, fleet_mark
 from tenure.sandbox.spec import Spec

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import weakref
 from collections import Counter
-from typing import Callable
+from collections.abc import Callable
 
 from tenure import now_ns
 from tenure.sandbox import _log

@@ -13,14 +13,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import enum
-from typing import Iterable
+from collections.abc import Iterable
+from itertools import batched
 
 from tenure import Blocked, Kind, Outcome, Permit, TenureError, aio
 from tenure.sandbox import _log
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend
 from tenure.sandbox.config import DAY_MS, Config
 from tenure.sandbox.errors import CapacityError
-from tenure.sandbox.handover import batches
+from tenure.sandbox.handover import BATCH_COUNT
 from tenure.sandbox.health import RECORD_OWNER
 from tenure.sandbox.layout import user_key
 from tenure.sandbox.registry import Entry, Registry
@@ -188,7 +189,7 @@ class Quota:
         registry = self._registry
         ids = list({*registry.entries, *registry.queues, *registry.stopping, *orphan_ids})
         lapsed = []
-        for batch in batches(ids):
+        for batch in batched(ids, BATCH_COUNT):
             keys = [SLOT_PREFIX + one for one in batch]
             outcomes = await self._client.renew_many(keys, ttl_ms=self.ttl_ms, owner=RECORD_OWNER)
             lapsed += [one.key for one in outcomes if one.kind is Kind.LAPSED]

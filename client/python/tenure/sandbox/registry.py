@@ -11,8 +11,9 @@ import contextlib
 import enum
 import itertools
 from collections import OrderedDict
+from collections.abc import AsyncIterator, Coroutine, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
+from typing import Any
 
 from tenure import TenureError, aio, now_ns
 from tenure.sandbox import _log
@@ -26,7 +27,6 @@ from tenure.sandbox.turn import TurnLease
 NS_PER_MS = 1_000_000
 _SCAN_AGE_MS = 10  # for which a scan stays valid, per 100 entries
 _LOST_RELEASE_MS = 250  # the deadline for releasing a lease that is not held
-_T = TypeVar("_T")
 
 
 class Custody(enum.Enum):
@@ -357,7 +357,7 @@ class Registry:
     async def end_turns(self, entry: Entry) -> None:
         await asyncio.gather(*(turn.release() for turn in tuple(entry.turns)))
 
-    def spawn(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """A task that outlives a cancelled caller, and that shutdown waits for."""
         task = asyncio.create_task(work)
         self.tasks.add(task)

@@ -38,7 +38,8 @@ from __future__ import annotations
 import json
 import re
 import ssl
-from typing import Any, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 from urllib.parse import urlsplit
 
 from tenure.sandbox import _log, http_client

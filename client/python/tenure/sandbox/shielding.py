@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TypeVar
-
-_T = TypeVar("_T")
 
 
-async def shield(task: asyncio.Future[_T]) -> _T:
+async def shield[T](task: asyncio.Future[T]) -> T:
     """As ``asyncio.shield``. From Python 3.14 that reports the task's error to the event loop if
     the caller has left, although other callers may share the task and handle it."""
     if not task.done():

@@ -12,13 +12,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Sequence
+from itertools import batched
 
 from tenure import State, TenureError, aio
 from tenure.sandbox import _log
 from tenure.sandbox.backend import BoundedBackend, Instance
-from tenure.sandbox.handover import batches
+from tenure.sandbox.handover import BATCH_COUNT
 from tenure.sandbox.health import ready_key
 from tenure.sandbox.registry import Registry
 from tenure.sandbox.stopper import Stopper
@@ -50,7 +51,7 @@ class VanishedSweep:
     async def _find_due(self) -> list[Instance]:
         """One whose id has a lease waits, because its owner may yet stop or replace it."""
         due = []
-        for batch in batches(list(self._missing.values())):
+        for batch in batched(list(self._missing.values()), BATCH_COUNT):
             records = await self._client.owners([ready_key(one) for one in batch])
             leases = await self._client.owners([one.id for one in batch])
             for instance, record, lease in zip(batch, records, leases):

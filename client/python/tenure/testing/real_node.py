@@ -8,8 +8,8 @@ import subprocess
 import sysconfig
 import tempfile
 import time
+from collections.abc import Sequence
 from types import TracebackType
-from typing import Sequence
 
 from tenure.client import Client
 from tenure.errors import UnavailableError

@@ -14,13 +14,11 @@ from bisect import bisect_left, bisect_right, insort
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 from tenure.duration import to_ms
 from tenure.results import DONE, ChangeKind, Kind, Reason, State
 from tenure.testing.queues import Blocked, Need, Queues, Ticket
 
-_Name = TypeVar("_Name")
 
 PLACE_END = 4_294_967_295
 """Place of a read: the end of the entry."""
@@ -797,7 +795,7 @@ class LeaseTable:
         return self.token
 
 
-def _first_before(times: dict[_Name, int], before_ms: int) -> _Name | None:
+def _first_before[T](times: dict[T, int], before_ms: int) -> T | None:
     """The first name, if its time is earlier; times only grow in the order of the names."""
     name = next(iter(times), None)
     return name if name is not None and times[name] < before_ms else None

@@ -7,7 +7,6 @@ that the refusal named is over; a refusal is the answer only when their time is.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from tenure.testing.answer import Answer, carry_out
 from tenure.testing.queues import Ticket
@@ -17,14 +16,12 @@ from tenure.testing.table import LeaseTable
 _NS_PER_MS = 1_000_000
 _REFUSALS = frozenset(("HELD", "TEARDOWN", "GRACE", "MISMATCH"))
 
-_Caller = TypeVar("_Caller")
-
 
 @dataclass(eq=False)
-class Waiter(Generic[_Caller]):
+class Waiter[C]:
     """One request, and its last refusal."""
 
-    caller: _Caller
+    caller: C
     request: Request
     arrived_ns: int
     until_ns: int
@@ -63,17 +60,17 @@ class Waiter(Generic[_Caller]):
                 table.withdraw(*self.ticket.name)
 
 
-class Waiters(Generic[_Caller]):
+class Waiters[C]:
     """All of them, in the order in which they came."""
 
     def __init__(self) -> None:
-        self._waiters: list[Waiter[_Caller]] = []
+        self._waiters: list[Waiter[C]] = []
 
     def __len__(self) -> int:
         return len(self._waiters)
 
     def add(
-        self, caller: _Caller, request: Request, answer: Answer, table: LeaseTable, now_ns: int
+        self, caller: C, request: Request, answer: Answer, table: LeaseTable, now_ns: int
     ) -> bool:
         """False: this answer is not waited out."""
         if request.wait_ms == 0:
@@ -86,21 +83,21 @@ class Waiters(Generic[_Caller]):
             self._waiters.append(waiter)
         return is_refused
 
-    def leave(self, caller: _Caller, table: LeaseTable) -> None:
+    def leave(self, caller: C, table: LeaseTable) -> None:
         """Whoever is gone waits no more."""
         for waiter in self._waiters:
             if waiter.caller is caller:
                 waiter.give_up(table, keeps_ticket=False)
         self._waiters = [one for one in self._waiters if one.caller is not caller]
 
-    def end(self, table: LeaseTable) -> list[Waiter[_Caller]]:
+    def end(self, table: LeaseTable) -> list[Waiter[C]]:
         """All of them, who wait no more."""
         waiters, self._waiters = self._waiters, []
         for waiter in waiters:
             waiter.give_up(table, waiter.request.stay)
         return waiters
 
-    def serve(self, table: LeaseTable, now_ns: int, *, can_ask: bool) -> list[Waiter[_Caller]]:
+    def serve(self, table: LeaseTable, now_ns: int, *, can_ask: bool) -> list[Waiter[C]]:
         """Those whose answer is final; they wait no more. ``can_ask``: the table may be asked."""
         final = []
         while can_ask and (waiter := self._next(table)) is not None:
@@ -117,6 +114,6 @@ class Waiters(Generic[_Caller]):
             waiter.give_up(table, waiter.request.stay)
         return final + over
 
-    def _next(self, table: LeaseTable) -> Waiter[_Caller] | None:
+    def _next(self, table: LeaseTable) -> Waiter[C] | None:
         """Whose turn it is. What one was granted may be what another waited for."""
         return next((one for one in self._waiters if one.has_a_chance(table)), None)

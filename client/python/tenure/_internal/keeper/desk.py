@@ -7,8 +7,8 @@ steps. It runs them one at a time.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
-from typing import Callable, Hashable
 
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.process import NEVER_NS

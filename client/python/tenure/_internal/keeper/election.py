@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import weakref
+from collections.abc import AsyncIterator, Callable
 from types import TracebackType
-from typing import Any, AsyncIterator, Callable, Union
+from typing import Any
 
 from tenure._internal.keeper.lock import Lock
 from tenure._internal.protocol import rules
@@ -12,7 +13,7 @@ from tenure._internal.rpc.client import BaseClient
 from tenure.duration import Duration
 from tenure.results import Change, Lease, Position
 
-Leader = Union[Lease, None]
+Leader = Lease | None
 
 
 class Election:

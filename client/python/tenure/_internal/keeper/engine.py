@@ -12,8 +12,9 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Callable
+from typing import TYPE_CHECKING
 
 from tenure._internal.keeper.desk import Desk
 from tenure._internal.keeper.losses import Losses

@@ -11,7 +11,8 @@ notices its losses later.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Callable
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import retryable

@@ -7,8 +7,8 @@ between.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from types import TracebackType
-from typing import Callable
 
 from tenure._internal.keeper.acquiring import Closing
 from tenure._internal.keeper.engine import Engine

@@ -7,8 +7,9 @@ it waits for its turn is claimed all the same, unless somebody else has it by th
 from __future__ import annotations
 
 import itertools
+from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Callable, Iterator
+from typing import TYPE_CHECKING
 
 from tenure._internal.keeper.held import PAUSE_NS
 from tenure._internal.keeper.teardown import Teardown

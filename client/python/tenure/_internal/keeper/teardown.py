@@ -7,8 +7,9 @@ release, and no signal handler can come between a grant and its release.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from types import TracebackType
-from typing import TYPE_CHECKING, Awaitable, Callable
+from typing import TYPE_CHECKING
 
 from tenure._internal.keeper.held import PAUSE_NS, Held, left_ms
 from tenure._internal.lease.holding import NOWHERE

@@ -8,8 +8,8 @@ kernel. What tells them apart is the frame of the handler.
 from __future__ import annotations
 
 
+from collections.abc import Collection
 from types import CodeType
-from typing import Collection
 
 
 def is_raised_in(

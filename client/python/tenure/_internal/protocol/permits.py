@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from typing import Collection, Iterable
+from collections.abc import Collection, Iterable
 
 from tenure._internal.protocol import rules
 from tenure.results import Permit

@@ -7,7 +7,7 @@ depth or number of objects raises ``BrokenReply``, and the connection is of no u
 from __future__ import annotations
 
 import itertools
-from typing import Callable, Iterable, TypeVar
+from collections.abc import Callable, Iterable
 
 import msgpack  # type: ignore
 
@@ -22,8 +22,6 @@ REPLY_ITEMS_MAX = rules.KEYS_MAX * 32 + 65536  # objects in one reply
 _SHORT_LEN = 2048  # A reply about one key is shorter.
 _SPLIT_LEN_MAX = 64 * 1024  # So many bytes cannot hold too many objects.
 _SPLITTING = frozenset((__name__, "msgpack._unpacker", "msgpack._cmsgpack", "msgpack.fallback"))
-
-_T = TypeVar("_T")
 
 
 class BrokenReply(Exception):
@@ -97,7 +95,7 @@ class Reader:
             self.pieces = []
             self._joined = self._joined_len = 0
 
-    def messages(self, parse: Callable[[bytes], _T], expects_one: bool) -> Iterable[_T]:
+    def messages[T](self, parse: Callable[[bytes], T], expects_one: bool) -> Iterable[T]:
         """Parses the whole messages that were not handed out. Iterating may raise BrokenReply.
 
         One short piece can exceed no limit, so ``parse`` gets it unscanned. Its depth is left to

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any, Callable, TypeVar, Union
+from collections.abc import Callable
+from typing import Any
 
 from tenure._internal.rpc.call import no_answer
 from tenure.errors import UnavailableError
 from tenure.results import Kind, Lease, Outcome, Outcomes, Value
 
-Leases = list[Union[Lease, None]]
+Leases = list[Lease | None]
 Members = list[dict[str, Value]]
-_Answer = TypeVar("_Answer")
 _UNAVAILABLE, _UNKNOWN = Kind.UNAVAILABLE, Kind.UNKNOWN  # A lookup in an enum is slow.
 
 
@@ -39,10 +39,10 @@ def lease(result: Leases) -> Lease | None:
     return result[0]
 
 
-def of(kind: type[_Answer]) -> Callable[[object], _Answer]:
+def of[T](kind: type[T]) -> Callable[[object], T]:
     """For a result that is the answer as it is."""
 
-    def expect(result: object) -> _Answer:
+    def expect(result: object) -> T:
         if not isinstance(result, kind):
             raise AssertionError(f"{type(result).__name__} instead of {kind.__name__}")
         return result

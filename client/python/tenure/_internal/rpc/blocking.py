@@ -8,53 +8,50 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Protocol, overload
 
 from tenure._internal.rpc.threads import run
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
-_Result = TypeVar("_Result", covariant=True)
 
 MYPY = False  # mypy takes this name for True.
 if MYPY:
-    Method = Callable[Concatenate[Any, _P], _Result]
+    type Method[**P, R] = Callable[Concatenate[Any, P], R]
 else:
 
-    class Method(Protocol[_P, _Result]):
+    class Method[**P, R](Protocol):
         """The type of a function in a class, for checkers that bind no ``Callable`` to self."""
 
         @overload
         def __get__(
             self, instance: None, owner: type, /
-        ) -> Callable[Concatenate[Any, _P], _Result]: ...
+        ) -> Callable[Concatenate[Any, P], R]: ...
 
         @overload
-        def __get__(self, instance: object, owner: Any = None, /) -> Callable[_P, _Result]: ...
+        def __get__(self, instance: object, owner: Any = None, /) -> Callable[P, R]: ...
 
         def __get__(self, instance: object, owner: Any = None, /) -> Any: ...
 
-        def __call__(self, *arguments: Any, **options: Any) -> _Result:
+        def __call__(self, *arguments: Any, **options: Any) -> R:
             """pyright compares this with the method of a program's protocol."""
             ...
 
 
-def blocking(verb: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _T]]) -> Method[_P, _T]:
+def blocking[**P, T](verb: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Method[P, T]:
     """A method that runs the coroutine to its end."""
 
-    def method(self: Any, /, *arguments: _P.args, **options: _P.kwargs) -> _T:
+    def method(self: Any, /, *arguments: P.args, **options: P.kwargs) -> T:
         return run(verb(self._core, *arguments, **options))
 
     _describe(method, verb)
     return method
 
 
-def blocking_iterator(
-    verb: Callable[Concatenate[Any, _P], AsyncIterator[_T]]
-) -> Method[_P, Iterator[_T]]:
+def blocking_iterator[**P, T](
+    verb: Callable[Concatenate[Any, P], AsyncIterator[T]]
+) -> Method[P, Iterator[T]]:
     """A method that yields what the asynchronous generator does."""
 
-    def method(self: Any, /, *arguments: _P.args, **options: _P.kwargs) -> Iterator[_T]:
+    def method(self: Any, /, *arguments: P.args, **options: P.kwargs) -> Iterator[T]:
         items: Any = verb(self._core, *arguments, **options)
         while True:
             try:

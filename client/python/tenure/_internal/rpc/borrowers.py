@@ -12,7 +12,7 @@ caller looks for room once a second. So an interrupt at any point cannot block t
 from __future__ import annotations
 
 import enum
-from typing import Awaitable, Callable
+from collections.abc import Awaitable, Callable
 
 from tenure._internal.rpc.call import not_connected, not_submitted
 from tenure._internal.rpc.connection import Connection

@@ -8,15 +8,13 @@ in the main greenlet it would end the child.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from types import BuiltinFunctionType
-from typing import Callable, TypeVar
 
 from tenure._internal.rpc.process import process_stamp
 
-_T = TypeVar("_T")
 
-
-def wait_in_process(wait: Callable[..., _T], *arguments: object) -> _T:
+def wait_in_process[T](wait: Callable[..., T], *arguments: object) -> T:
     """Calls a function that may let other greenlets run. If one of them forks, this returns only
     in the parent. The child can still kill the greenlet."""
     if isinstance(time.sleep, BuiltinFunctionType):

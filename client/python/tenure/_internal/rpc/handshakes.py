@@ -9,7 +9,8 @@ the others. So those stay open too, or each caller would have to open them all a
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Iterable
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from tenure._internal.rpc.connection import Connection
 

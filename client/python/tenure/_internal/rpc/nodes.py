@@ -12,7 +12,8 @@ import socket
 import threading
 import weakref
 from collections import deque
-from typing import Any, Iterable, NamedTuple
+from collections.abc import Iterable
+from typing import Any, NamedTuple
 
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, private_random, process_stamp
 from tenure._internal.rpc.threads import start_thread

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import weakref
 from collections import OrderedDict, deque
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Callable, Sequence, cast
+from typing import TYPE_CHECKING, cast
 
 from tenure._internal.rpc.borrowers import Urgency
 from tenure._internal.rpc.call import Call, not_connected, not_submitted

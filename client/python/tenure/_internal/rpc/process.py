@@ -10,7 +10,8 @@ import sys
 import threading
 import time
 import uuid
-from typing import Callable, ContextManager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 NS_PER_MS = 1_000_000
 
@@ -67,7 +68,7 @@ def _start_process(pid: int) -> tuple[int, int]:
     return _stamps.setdefault(pid, stamp)
 
 
-def fork_guard() -> ContextManager[object]:
+def fork_guard() -> AbstractContextManager[object]:
     """Python's fork waits for the end of this block, so that the child finds no lock of OpenSSL or
     of an import held. The block must not wait. At exit a thread may have been ended inside one."""
     return threading.RLock() if sys.is_finalizing() else _fork_locks[process_stamp()]

@@ -4,25 +4,23 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from typing import Generic, TypeVar
 
-_Thing = TypeVar("_Thing")
 _LEFT_BEHIND = 64
 
 
-class Schedule(Generic[_Thing]):
+class Schedule[T]:
     """A heap. Moving a thing leaves its old place behind, which is skipped when its turn comes;
     there are never more of these than things, and a few."""
 
     def __init__(self) -> None:
-        self._heap: list[tuple[int, int, _Thing]] = []
-        self._places: dict[_Thing, tuple[int, int]] = {}
+        self._heap: list[tuple[int, int, T]] = []
+        self._places: dict[T, tuple[int, int]] = {}
         self._numbers = itertools.count()
 
     def __len__(self) -> int:
         return len(self._places)
 
-    def move(self, thing: _Thing, at_ns: int) -> None:
+    def move(self, thing: T, at_ns: int) -> None:
         """From now on its time is that one."""
         place = self._places.get(thing)
         if place is None or place[0] != at_ns:
@@ -30,12 +28,12 @@ class Schedule(Generic[_Thing]):
             heapq.heappush(self._heap, (*place, thing))
             self._shrink()
 
-    def remove(self, thing: _Thing) -> None:
+    def remove(self, thing: T) -> None:
         """It has no time any more; harmless where it had none."""
         self._places.pop(thing, None)
         self._shrink()
 
-    def first(self) -> tuple[int, _Thing] | None:
+    def first(self) -> tuple[int, T] | None:
         """Whose time is the earliest, and that time; None: nobody has one."""
         while self._heap:
             at_ns, number, thing = self._heap[0]

@@ -12,8 +12,8 @@ import errno
 import os
 import socket
 import weakref
+from collections.abc import Iterator
 from types import CodeType
-from typing import Iterator
 
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.rpc.process import after_fork

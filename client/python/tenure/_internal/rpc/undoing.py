@@ -12,7 +12,8 @@ also disarms a worker that does not end, which could otherwise end a lease that 
 
 from __future__ import annotations
 
-from typing import Awaitable, Callable, Iterable, NamedTuple
+from collections.abc import Awaitable, Callable, Iterable
+from typing import NamedTuple
 
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import RENEWALS, Call

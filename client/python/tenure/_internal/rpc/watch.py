@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import contextlib
 from collections import deque
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from types import TracebackType
-from typing import AsyncIterator, Union
 
 from tenure._internal.protocol.protocol import Changes, Request, decode_result
 from tenure._internal.protocol.reader import BrokenReply
@@ -29,7 +29,7 @@ _SLICE_NS = int(SLICE_S * 1e9)
 _QUIET_NS = 5000 * NS_PER_MS  # of a stream, before the node is asked whether it is there
 _PATIENCE_NS = 5000 * NS_PER_MS  # with its answer: a busy machine may stand still for a second
 
-Told = Union[Change, ListAgain]
+Told = Change | ListAgain
 
 
 class Watch(AsyncIterator[Told]):

@@ -15,7 +15,9 @@ import asyncio
 import contextlib
 import uuid
 import weakref
-from typing import Any, AsyncContextManager, Callable
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from typing import Any
 
 from tenure import derive_id
 from tenure.sandbox.acquire.creating import Readiness, create, wait_ready
@@ -30,7 +32,7 @@ from tenure.sandbox.errors import BackendError, ClosedError
 from tenure.sandbox.registry import AsyncSandbox, Entry
 from tenure.sandbox.turn import Connection, TurnLease
 
-Connect = Callable[[Instance], AsyncContextManager[Any]]
+Connect = Callable[[Instance], AbstractAsyncContextManager[Any]]
 
 
 class Acquirer:

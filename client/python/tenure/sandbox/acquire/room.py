@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Awaitable
+from collections.abc import Awaitable
 
 from tenure.sandbox import _log
 from tenure.sandbox.acquire.request import Request
