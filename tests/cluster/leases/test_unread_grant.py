@@ -14,6 +14,7 @@ import msgpack
 import pytest
 
 from harness import Cluster, Skip, check, wait_until
+from node_process import open_pidfd
 
 DEADLINE_MS = 1500
 # More than a socket holds, and less than the 1 MiB of unread replies at which a node stops reading.
@@ -64,7 +65,7 @@ def shrink_send_buffer(api):
     pid, name = api.peer_pid(), b"\0tenure-test-" + os.urandom(8).hex().encode()
     api.socket.bind(name)
     with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
-        pidfd = os.pidfd_open(pid)
+        pidfd = open_pidfd(pid)
         stack.callback(os.close, pidfd)
         for number in os.listdir(f"/proc/{pid}/fd"):
             copy = ctypes.CDLL(None).syscall(SYS_PIDFD_GETFD, pidfd, int(number), 0)

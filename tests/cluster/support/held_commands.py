@@ -1,5 +1,6 @@
 """Commands under `tenure hold`: alone, in a queue, and reporting their signals."""
 import contextlib
+import ctypes
 import os
 import re
 import select
@@ -8,6 +9,7 @@ import subprocess
 from collections.abc import Iterator
 
 from harness import Cluster, check, wait_until
+from node_process import open_pidfd
 
 # Prints the number of each signal that it gets. Its child dies of any that is sent to the group.
 REPORTING = """
@@ -87,12 +89,11 @@ def run(cluster, node, *arguments, verb="hold"):
 @contextlib.contextmanager
 def process_of(line: str) -> Iterator[int]:
     """The pid that a command has printed. The process is killed afterwards, if it still runs."""
-    pidfd = os.pidfd_open(int(line))
+    pidfd = open_pidfd(int(line))
     try:
         yield int(line)
     finally:
-        with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+        ctypes.CDLL(None).pidfd_send_signal(pidfd, signal.SIGKILL, None, 0)
         os.close(pidfd)
 
 

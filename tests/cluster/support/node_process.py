@@ -21,6 +21,14 @@ def judge_memory(node, kib, kib_max, what):
     check(sanitized or kib < kib_max, f"{kib} KiB for {what}, at most {kib_max}")
 
 
+def open_pidfd(pid):
+    """As os.pidfd_open, which conda-forge's Pythons lack."""
+    pidfd = ctypes.CDLL(None, use_errno=True).pidfd_open(pid, 0)
+    if pidfd < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return pidfd
+
+
 def cpu_s(pid):
     """Processor time that the process has used, by its own clock. /proc counts in steps of 10 ms,
     which is too coarse for the benchmarks."""
