@@ -139,7 +139,8 @@ class Redis:
         timeout_s = 4 ** (int(timeout_s * 1000).bit_length() // 2) / 1000
         if timeout_s not in self.clients:
             self.clients[timeout_s] = redis.Redis(
-                "127.0.0.1", self.port, socket_timeout=timeout_s, socket_connect_timeout=5)
+                "127.0.0.1", self.port, socket_timeout=timeout_s, socket_connect_timeout=5,
+                retry=redis.retry.Retry(redis.backoff.NoBackoff(), 0))
         return self.clients[timeout_s]
 
     async def obey(self, verb, key, ttl_ms, deadline_ms, cancel_s):
