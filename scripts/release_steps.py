@@ -138,7 +138,7 @@ def all_steps(seed: int) -> list[Step]:
         Step("pool/faults", 2,
              f"tests/strict tests/pool -k case_memory --rounds 10000 --seed {seed}",
              (root,), debug),
-        Step("pool/search", 15, "scripts/setup && PYTHONPATH=client/python /usr/bin/python3 -B "
+        Step("pool/search", 15, "scripts/setup && PYTHONPATH=client/python scripts/python "
              f"client/python/tests/days.py {seed} 2000"),
         *(Step(f"mutants/{group}", minutes, f"tests/mutants/run {group}", (root,), debug)
           for group, minutes in (("core", 30), ("disk", 4), ("clients", 7), ("python", 3))),

@@ -4,6 +4,7 @@ import pathlib
 import re
 import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -15,10 +16,12 @@ SKIPPED = ('<testsuite><testcase name="unit"><skipped message="SKIP_RETURN_CODE=
 
 
 def last_line_of(tree, arguments, results, code=0):
-    for path in ("scripts/check", "tests/summary", "tests/README.md",
+    for path in ("scripts/check", "scripts/python", "tests/summary", "tests/README.md",
                  "tests/cluster/support/go_toolchain.py"):
         (tree / path).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / path, tree / path)
+    (tree / "build").mkdir()
+    (tree / "build/venv").symlink_to(sys.prefix)
     listing = """case "$*" in *-N) echo "Test #1: sim/calm:long"; exit ;; esac"""
     write = f"""while [ "$1" != --output-junit ]; do shift; done; echo '{results}' >"$2" """
     for name, text in {"setup": "", "cmake": "",
