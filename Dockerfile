@@ -4,6 +4,7 @@
 #   docker build -t tenure .
 #
 # The libraries are Debian 13's. BASE is an image of Debian 12 or 13, and gives only the compiler.
+# CMake comes from PyPI.
 #
 # Runs as user and group 1000, or as any user in group 0, with a read-only root and without any
 # capability; /var/lib/tenure is the data, /run/tenure the socket, and /run/tenure-join a place for
@@ -13,6 +14,7 @@ ARG BASE=debian:trixie-slim
 
 FROM ${BASE} AS build
 COPY scripts/setup /src/scripts/setup
+COPY scripts/requirements/cmake.txt /src/scripts/requirements/cmake.txt
 RUN /src/scripts/setup --portable "$(dpkg --print-architecture)"
 COPY . /src
 RUN /src/scripts/release --arch "$(dpkg --print-architecture)" \

@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Builds a release into build/dist: for amd64 and arm64 a tar file, an image and a wheel of static
 programs; the Debian packages; the Python and Node.js clients; the Helm chart; and SHA256SUMS.
 
@@ -6,6 +5,8 @@ It runs on Debian 12 or 13, installs what it needs with scripts/setup, and needs
 the static programs get Debian 13's libraries, from build/sysroot: delete that directory to get
 their newest versions. The same commit, compiler and Debian packages give the same tar files, images
 and wheels of programs.
+
+scripts/release starts this file. On Debian 12 that may be with Python 3.11, so use nothing newer.
 """
 import argparse
 import base64
@@ -96,17 +97,18 @@ def build_programs(arch: str, sysroot: pathlib.Path, work: pathlib.Path) -> Tree
     environment = {**os.environ, "SOURCE_DATE_EPOCH": str(DATE), "DESTDIR": "", "LDFLAGS": "",
                    "PKG_CONFIG_SYSROOT_DIR": str(sysroot), "PKG_CONFIG_PATH": "",
                    "PKG_CONFIG_LIBDIR": f"{libraries}/pkgconfig:{sysroot}/usr/share/pkgconfig"}
-    # Without -B, gcc would prefer the machine's C library to that of the sysroot.
     options = ["TENURE_PORTABLE=ON", "TENURE_TESTS=OFF", "CMAKE_SYSTEM_NAME=Linux",
-               f"CMAKE_C_COMPILER={triplet}-gcc", f"CMAKE_SYSROOT={sysroot}",
-               f"CMAKE_C_FLAGS=-B{libraries}", "CMAKE_FIND_ROOT_PATH_MODE_LIBRARY=ONLY",
-               "CMAKE_FIND_ROOT_PATH_MODE_PACKAGE=ONLY", "CMAKE_FIND_ROOT_PATH_MODE_PROGRAM=NEVER"]
-    # Unpacked files have their packages' dates, so ninja would not see that they have changed.
-    packages = (sysroot / "packages").read_bytes()
-    if not (work / "packages").exists() or (work / "packages").read_bytes() != packages:
+               "CMAKE_C_COMPILER=clang-22", f"CMAKE_C_COMPILER_TARGET={triplet}",
+               f"CMAKE_SYSROOT={sysroot}", "CMAKE_C_FLAGS=",
+               "CMAKE_FIND_ROOT_PATH_MODE_LIBRARY=ONLY", "CMAKE_FIND_ROOT_PATH_MODE_PACKAGE=ONLY",
+               "CMAKE_FIND_ROOT_PATH_MODE_PROGRAM=NEVER"]
+    # Unpacked files have their packages' dates, so ninja would not see that they have changed. And
+    # CMake would forget the other options if it got another compiler.
+    stamp, inputs = work / "inputs", "\n".join([(sysroot / "packages").read_text(), *options])
+    if not stamp.exists() or stamp.read_text() != inputs:
         shutil.rmtree(work, ignore_errors=True)
         work.mkdir()
-        (work / "packages").write_bytes(packages)
+        stamp.write_text(inputs)
     shutil.rmtree(stage, ignore_errors=True)
     install = ["cmake", "--install", str(work), "--prefix", str(stage), "--strip", "--component"]
     print(f"release: building for {arch}, with the log in {work.relative_to(ROOT)}/log", flush=True)
@@ -317,7 +319,6 @@ def release_architecture(arch: str) -> pathlib.Path:
 
 def release_all() -> pathlib.Path:
     """Returns the directory of the release. It has SHA256SUMS only if it is complete."""
-    subprocess.run([ROOT / "scripts/setup", "--node"], check=True)  # it may refuse, so it is first
     out = ROOT / "build/dist"
     shutil.rmtree(out, ignore_errors=True)
     for arch in MACHINES:

@@ -24,6 +24,8 @@ function(tenure_case name)
     endif()
     if(arg_LONG)
         add_test(NAME ${folder}/${name}:long COMMAND ${command} ${arg_LONG} CONFIGURATIONS long)
+        set_property(TEST ${folder}/${name}:long
+            PROPERTY ENVIRONMENT_MODIFICATION "${TENURE_TEST_PATH}")
     endif()
 endfunction()
 

@@ -6,7 +6,7 @@ set_target_properties(portable PROPERTIES INTERPROCEDURAL_OPTIMIZATION OFF)
 
 add_library(Tenure::portable INTERFACE IMPORTED GLOBAL)
 if(TENURE_PORTABLE)
-    # -static-pie is given as a library, so that it follows CMake's -pie: gcc obeys the last.
+    # -static-pie is given as a library, so that it follows CMake's -pie and overrides it.
     target_link_libraries(Tenure::portable INTERFACE $<TARGET_OBJECTS:portable> -static-pie)
     target_link_options(Tenure::portable INTERFACE -Wl,--gc-sections,--wrap=dlopen,--wrap=syscall
         -Wl,--wrap=__clone3,--wrap=faccessat

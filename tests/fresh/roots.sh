@@ -6,12 +6,13 @@
 cache=${TENURE_CACHE:-/var/tmp/tenure-cache}
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 
-# The address that this machine takes Debian's main archive from, whichever format names it.
+# mirror [-security]: the address that this machine takes Debian's main archive or its security
+# updates from, whichever format names it.
 mirror() {
     # shellcheck source=/dev/null
     . /etc/os-release
-    local line=
-    line=$(cat /etc/apt/sources.list.d/*.sources 2>/dev/null | awk -v suite="$VERSION_CODENAME" '
+    local line own=$VERSION_CODENAME${1:-}
+    line=$(cat /etc/apt/sources.list.d/*.sources 2>/dev/null | awk -v suite="$own" '
         /^[ \t]*$/ { uri = "" }
         tolower($1) == "uris:" { uri = $2 }
         tolower($1) == "suites:" && uri {
@@ -19,13 +20,13 @@ mirror() {
         }
         ')
     [ -n "$line" ] || line=$(cat /etc/apt/sources.list /etc/apt/sources.list.d/*.list 2>/dev/null |
-        sed -n -E "s/^deb ([[][^]]*[]] )?([^ ]+) $VERSION_CODENAME .*/\2/p" | head -n 1)
+        sed -n -E "s/^deb ([[][^]]*[]] )?([^ ]+) $own .*/\2/p" | head -n 1)
     echo "$line"
 }
 
 # Makes the tarball of a bare root unless a young one is there.
 bare_root() {
-    local tarball=$cache/$suite.tar work
+    local tarball=$cache/$suite.tar uri work
     uri=$(mirror)
     [ -n "$uri" ] || die "this machine's sources name no mirror of Debian"
     mkdir -p "$cache"
@@ -43,15 +44,27 @@ bare_root() {
     fi
 }
 
-write_sources() {
-    local root=$1 format=$2 apt=$1/etc/apt
-    rm -f "$apt/sources.list" "$apt"/sources.list.d/*
-    if [ "$format" = deb822 ]; then
-        printf '%s\n' "Types: deb" "URIs: $uri" "Suites: $suite $suite-updates" \
-            "Components: main" "Signed-By: $keyring" >"$apt/sources.list.d/debian.sources"
+# add_source ROOT FORMAT ADDRESS SUITE...
+add_source() {
+    local apt=$1/etc/apt name
+    if [ "$2" = deb822 ]; then
+        printf '%s\n' "Types: deb" "URIs: $3" "Suites: ${*:4}" "Components: main" \
+            "Signed-By: $keyring" "" >>"$apt/sources.list.d/debian.sources"
     else
-        printf 'deb [signed-by=%s] %s %s main\n' "$keyring" "$uri" "$suite" \
-            "$keyring" "$uri" "$suite-updates" >"$apt/sources.list"
+        for name in "${@:4}"; do
+            echo "deb [signed-by=$keyring] $3 $name main"
+        done >>"$apt/sources.list"
+    fi
+}
+
+# write_sources ROOT FORMAT: those of a new Debian. Debian 12 has clang 22 in its security updates.
+write_sources() {
+    local security
+    rm -f "$1"/etc/apt/sources.list{,.d/*}
+    add_source "$1" "$2" "$(mirror)" "$suite" "$suite-updates"
+    security=$(mirror -security)
+    if [[ -n $security && $suite != forky ]]; then
+        add_source "$1" "$2" "$security" "$suite-security"
     fi
 }
 

@@ -47,10 +47,10 @@ def load_image(release: Release) -> None:
     run("docker", "load", "-i", release.file("*-image-*"))
 
 
-def require_debian(suite: str = "bookworm") -> str:
-    """Returns the name of a bare image of Debian."""
+def require_debian() -> str:
+    """Returns the name of a bare image of Debian 13."""
     require_engine()
-    image = f"debian:{suite}-slim"
+    image = "debian:trixie-slim"
     if subprocess.run([ROOT / "tests/container/base", image], check=False).returncode != 0:
         raise Skip(f"there is no image {image}, and none could be made")
     return image

@@ -2,6 +2,7 @@
 import os
 import pathlib
 import subprocess
+import sys
 import tempfile
 
 import pytest
@@ -13,7 +14,7 @@ from test_installed_manual import check_manual
 from test_unit import ROOT
 
 
-def check_lease(root, wheel):
+def check_lease(root, python_paths):
     """The command line claims a key, and the Python and C clients use the same node."""
     [libraries] = [path.parent for path in root.glob("usr/lib/*/libtenure.so")]
     socket = root / "api.sock"
@@ -29,8 +30,8 @@ def check_lease(root, wheel):
             check("GRANTED" in said, said)
             with Wire(str(root / "redis.sock")) as wire:
                 check(wire.ask("EVAL", "return 1", 0) == 1, "tenured does not find tenured-lua")
-            for path in (root / "usr/lib/python3/dist-packages", wheel):
-                said = run(*env, f"PYTHONPATH={path}", "/usr/bin/python3", "-B", "-c",
+            for path in python_paths:
+                said = run(*env, f"PYTHONPATH={path}", sys.executable, "-B", "-c",
                            "import tenure, tenure.aio, tenure.sandbox, tenure.testing; "
                            "print(tenure.__file__, tenure.Client().owner('box').owner)")
                 check(said == f"{path}/tenure/__init__.py gateway", said)
@@ -56,5 +57,9 @@ def case_contents():
         check_manual(pathlib.Path(root, "usr/share/doc/tenure"))
         for package in set(packages) - {server}:
             run("dpkg-deb", "-x", package, root)
-        check_lease(pathlib.Path(root), wheel)
+        is_debian_12 = "-deb12_" in server.name
+        check(any(folder.glob("python3-tenure_*.deb")) != is_debian_12,
+              "python3-tenure is for each release but Debian 12, whose Python is too old")
+        check_lease(pathlib.Path(root),
+                    [wheel] if is_debian_12 else [wheel, f"{root}/usr/lib/python3/dist-packages"])
     return f"a lease served from {len(packages)} packages and the wheel"

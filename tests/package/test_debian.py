@@ -136,10 +136,12 @@ def check_clients(machine):
         ./stop a true; ./static b true; ./embed . c --listen 127.0.0.1:0 >said &
         timeout 60 sh -c 'until [ -S tenure.sock ]; do sleep 0.2; done'
         tenure cluster init --voters 1 --socket tenure.sock
-        timeout 60 sh -c 'until [ -s said ]; do sleep 0.2; done'; kill $!; wait $!; cat said
-        python3 -c 'import tenure; print(tenure.Client().claim("d", ttl_ms=1000).ok)'""")
-    wanted = ["a: stopped", "b: stopped", "c: GRANTED", "True"]
+        timeout 60 sh -c 'until [ -s said ]; do sleep 0.2; done'; kill $!; wait $!; cat said""")
+    wanted = ["a: stopped", "b: stopped", "c: GRANTED"]
     check(all(line in said.splitlines() for line in wanted), said)
+    if not machine.succeeds("grep bookworm /etc/os-release"):  # which has no python3-tenure
+        machine.sh("python3 -c 'import tenure; "
+                   "assert tenure.Client().claim(\"d\", ttl_ms=1000).ok'")
 
 
 def boot(machine):

@@ -4,6 +4,7 @@ import os
 import pathlib
 import re
 import subprocess
+import sys
 
 import pytest
 
@@ -77,7 +78,7 @@ def case_installed_first_lock(manual: pathlib.Path, build: pathlib.Path) -> None
         check(f"```python\n{program.read_text()}```" in text, "a page has another lock.py")
     *commands, stop = re.findall(r"(?m)^\$ (.*)", page)
     script = "\n".join([f"trap '{stop}' EXIT", *commands])
-    script = script.replace("python3 lock.py", f"/usr/bin/python3 -B {program}")
+    script = script.replace("python3 lock.py", f"{sys.executable} -B {program}")
     said = run("env", "-C", manual.parents[2], f"PATH={build}:{os.environ['PATH']}",
                f"PYTHONPATH={ROOT}/client/python", "sh", "-ec", script)
     check(said.count("only one of us runs") == 3, said)

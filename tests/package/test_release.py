@@ -415,7 +415,7 @@ def case_release_dockerfile(native: Release, tmp_path: pathlib.Path) -> None:
                     "find /bin /usr /var /run /tmp | sort | xargs stat -c '%n %a %u:%g'")
         return {key: value for key, value in config.items() if value and key != "Image"}, files
 
-    require_debian("trixie")
+    require_debian()
     follow_advice(code_block("Static programs from Docker"), copy_source(tmp_path / "source"))
     built = describe()
     load_image(native)

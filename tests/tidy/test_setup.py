@@ -1,6 +1,7 @@
 """What scripts/setup and scripts/demo decide, on machines that consist of stub commands."""
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -9,18 +10,21 @@ import pytest
 pytestmark = [pytest.mark.pure, pytest.mark.quick, pytest.mark.slow]
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
+GCC_16, GCC_14 = "echo '#define __GNUC__ 16'", "echo '#define __GNUC__ 14'"
+CLANG_22, CLANG_21 = (f"echo '#define __GNUC__ 4'; echo '#define __clang_major__ {major}'"
+                      for major in (22, 21))
 TOOLS = ("awk basename bash cat cmp cp dirname env grep ln mkdir mktemp nproc realpath rm sed "
          "sort stat tail tar tee true").split()
 # `has/NAME` and `offers/PACKAGE` hold versions. What has no such file is there, and new enough.
 STUBS = {
     "id": "echo 1000",
     "ninja": "",
-    "gcc": "echo /",
-    "cmake": 'echo "cmake version $(cat has/cmake || echo 4.1.0)"',
+    "gcc": f'case $* in *-dM*) {GCC_16} ;; *) echo / ;; esac',
+    "cmake": 'echo "cmake version $(cat has/cmake || echo 4.4.0)"',
     "python3": """case $2 in
         venv) mkdir -p "$3/bin"; ln -s "$0" "$3/bin/python3" ;;
-        pip) echo "$*" >>pip-calls ;;
-        *) echo "$(cat "has/${0##*/}" || echo 3.13.5) $(realpath "$0")" ;; esac""",
+        pip) echo "$*" >>pip-calls; [ ! -e offline ] ;;
+        *) path=$(realpath "$0"); echo "$(cat "has/${path##*/}" || echo 3.13) $path" ;; esac""",
     "pkgconf": 'cat "has/$2" || echo 99',
     "apt-cache": '[ "$1" = policy ] && echo "  Candidate: $(cat "offers/$2" || echo 99)"',
     "apt-get": 'case "$*" in *update) cp updates/* offers ;;'
@@ -67,7 +71,9 @@ def test_apt_installs_only_what_is_missing(run, tmp_path):
 @pytest.mark.parametrize("files, stubs, reason, asks_for_root", [
     ({"has/raft": "", "offers/libraft-dev": "0.18.1-1"}, {}, "only libraft-dev 0.18.1", False),
     ({"has/raft": "0.23.0", "updates/libraft-dev": "0.23.0-1"}, {}, "0.22.1 exactly", True),
-    ({"has/cmake": "3.22.1", "offers/cmake": "3.22.1-1"}, {}, "cmake 3.25 or later", False),
+    ({"has/python3": "3.11.2", "offers/python3-venv": "3.11.2-1+b1"}, {},
+     "python3-venv 3.12 or later", False),
+    ({"offers/clang-22": "(none)"}, {"gcc": GCC_14}, "GCC 16 will do", True),
     ({"offers/liblz4-dev": "(none)"}, {}, "apt has no liblz4-dev", True),
     ({}, {"apt-get": None}, "there is no apt", False),
     ({}, {"sudo": None}, "needs root", False),
@@ -106,10 +112,15 @@ def test_cdpath_does_not_lead_out_of_the_checkout(run, tmp_path, command):
     assert f"-v {tmp_path}:/tenure " in (tmp_path / "docker-run").read_text()
 
 
+def cache_of(source, compiler="gcc", cmake="cmake"):
+    return (f"CMAKE_HOME_DIRECTORY:INTERNAL={source}\nCMAKE_C_COMPILER:FILEPATH={compiler}\n"
+            f"CMAKE_COMMAND:INTERNAL={cmake}")
+
+
 @pytest.mark.parametrize("source, is_copied", [(".", False), ("bin", True), ("gone", True)])
 def test_the_demo_builds_a_moved_or_copied_checkout_anew(run, tmp_path, source, is_copied):
     (tmp_path / "build").mkdir()
-    run("demo", {"build/dev/CMakeCache.txt": f"CMAKE_HOME_DIRECTORY:INTERNAL={tmp_path / source}",
+    run("demo", {"build/dev/CMakeCache.txt": cache_of(tmp_path / source),
                  "build/dev/build.ninja": ""}, {"cmake": f'echo "$*" >>calls; {STUBS["cmake"]}'})
     calls = (tmp_path / "calls").read_text()
     assert "--build" in calls and ("--fresh" in calls) == is_copied
@@ -136,21 +147,90 @@ def test_the_compiler_in_cc_stands_in_for_gcc(run):
 
 
 @pytest.mark.parametrize("script", ["demo", "check"])
-@pytest.mark.parametrize("stub", [None, "exit 1"])
-def test_a_compiler_that_does_not_work_ends_the_script(run, tmp_path, script, stub):
+@pytest.mark.parametrize("stub", [None, "exit 1", GCC_14, CLANG_21])
+def test_a_compiler_that_is_old_or_does_not_work_ends_the_script(run, tmp_path, script, stub):
     done = run(script, stubs={"mycc": stub}, CC="mycc -bogus")
     assert done.returncode == 64 and 'CC is "mycc -bogus"' in done.stderr
     assert not (tmp_path / "installed").exists() and not (tmp_path / "docker-run").exists()
 
 
-@pytest.mark.parametrize("compiler, kept", [("", {"dev", "quick"}), ("gcc", {"dev", "quick"}),
-                                            ("mycc", {"quick"}), ("gcc -m32", {"quick"})])
+@pytest.mark.parametrize("compiler, kept", [("", {"quick", "fuzz"}), ("gcc", {"quick", "fuzz"}),
+                                            ("mycc", {"fuzz"}), ("gcc -m32", {"fuzz"})])
 def test_another_compiler_resets_the_builds_that_use_cc(run, tmp_path, compiler, kept):
     (tmp_path / "build").mkdir()
-    cache = f"CMAKE_HOME_DIRECTORY:INTERNAL={tmp_path}\nCMAKE_C_COMPILER:STRING={tmp_path}/bin/gcc"
-    run("setup --build", {f"build/{name}/CMakeCache.txt": cache for name in ("dev", "quick")},
+    cache = cache_of(tmp_path, tmp_path / "bin/gcc")
+    run("setup --build", {f"build/{name}/CMakeCache.txt": cache for name in ("quick", "fuzz")},
         {"mycc": STUBS["gcc"]}, CC=compiler)
     assert {one.parent.name for one in tmp_path.glob("build/*/CMakeCache.txt")} == kept
+
+
+def test_a_build_with_old_tools_is_reset(run, tmp_path):
+    (tmp_path / "build").mkdir()
+    caches = {"dev": cache_of(tmp_path), "quick": cache_of(tmp_path, compiler="old-cc"),
+              "release": cache_of(tmp_path, cmake="old-cmake")}
+    run("setup --build", {f"build/{name}/CMakeCache.txt": text for name, text in caches.items()},
+        {"old-cc": GCC_14, "old-cmake": "echo cmake version 3.31.6"})
+    assert [one.parent.name for one in tmp_path.glob("build/*/CMakeCache.txt")] == ["dev"]
+
+
+@pytest.mark.parametrize("stubs, needs_clang", [
+    ({"gcc": GCC_14}, True), ({"gcc": None}, True), ({"gcc": GCC_14, "clang": CLANG_21}, True),
+    ({"gcc": GCC_14, "gcc-16": GCC_16}, False), ({"gcc": None, "clang": CLANG_22}, False),
+])
+def test_clang_is_installed_only_if_no_compiler_is_recent(run, stubs, needs_clang):
+    done = run("setup --build", stubs={**stubs, "apt-get": None}, TENURE_RAFT_SOURCE=".",
+               files={"src/raft.c": ""})
+    assert (done.returncode, "\n  clang-22 " in done.stderr) == (needs_clang, needs_clang)
+
+
+def lists_installed(machine):
+    """For each run of pip, the names of its lists."""
+    calls = machine / "pip-calls"
+    return [re.findall(r"(\w+)\.txt", line)
+            for line in (calls.read_text().splitlines() if calls.exists() else [])]
+
+
+@pytest.mark.parametrize("mode, files, lists", [
+    ("--demo", {}, [["demo"]]),
+    ("--demo", {"has/cmake": "4.3.9"}, [["demo", "cmake"]]),
+    ("--build", {"has/python3": "3.9.2"}, []),
+    ("--build", {"has/python3": "3.11.2", "has/cmake": "3.25.1"}, [["cmake"]]),
+])
+def test_pip_installs_cmake_only_if_it_is_too_old(run, tmp_path, mode, files, lists):
+    assert run(f"setup {mode}", files, {"apt-get": None}).returncode == 0
+    assert lists_installed(tmp_path) == lists
+
+
+@pytest.mark.parametrize("between, runs", [
+    (":", 1), ("echo '# more' >>scripts/requirements/demo.txt", 2),
+    ("cp bin/python3 bin/python3.15", 2),
+    ("mkdir copy; cp -a bin build has scripts copy; cd copy; ln -s ../pip-calls", 2),
+])
+def test_pip_runs_again_only_after_a_change(run, tmp_path, between, runs):
+    start = f"#!/bin/sh -e\nscripts/setup --demo; {between}; scripts/setup --demo"
+    assert run("../start", {"start": start}).returncode == 0
+    assert lists_installed(tmp_path) == runs * [["demo"]]
+
+
+def test_an_installation_that_failed_is_not_taken_for_done(run, tmp_path):
+    start = "#!/bin/sh\nscripts/setup --demo; echo status $?; rm offline; scripts/setup --demo"
+    assert "status 1" in run("../start", {"start": start, "offline": ""}).stdout
+    assert lists_installed(tmp_path) == 2 * [["demo"]]
+
+
+def test_an_environment_that_had_only_cmake_gets_a_newer_python(run, tmp_path):
+    start = """#!/bin/sh -e
+        scripts/setup --build
+        mkdir new; cp bin/python3 new/python3.13; ln -s python3.13 new/python3
+        PATH=$PWD/new:$PATH scripts/setup --demo"""
+    assert run("../start", {"start": start, "has/python3": "3.11.2", "has/cmake": "3.25.1"},
+               {"apt-get": None}).returncode == 0
+    assert (tmp_path / "build/venv/bin/python3").resolve().name == "python3.13"
+
+
+def test_scripts_python_says_how_to_make_its_environment(run):
+    done = run("python -V")
+    assert done.returncode == 1 and "scripts/setup makes it" in done.stderr
 
 
 def test_ctrl_c_ends_the_check_though_the_running_step_handles_it(run):
@@ -158,7 +238,7 @@ def test_ctrl_c_ends_the_check_though_the_running_step_handles_it(run):
     start = """#!/bin/sh
         echo "#!/bin/sh" >scripts/setup
         echo $$ >check.pid
-        exec env --default-signal=INT scripts/check --fast"""
+        exec env --default-signal=INT scripts/check"""
     done = run("../start", {"start": start}, {"cmake": interrupt, "ctest": ""})
     assert (done.returncode, "pure tests" in done.stdout) == (130, False)
 

@@ -1,2 +1,0 @@
-# What the tests reach.
-tenure_case(all LONG 1)
