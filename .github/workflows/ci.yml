@@ -22,7 +22,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # Tests make network namespaces and mounts, and need an init that reaps orphans.
-    container: {image: "debian:bookworm", options: --init --privileged}
+    container: {image: "debian:trixie", options: --init --privileged}
     steps:
       - name: Install git, without which the checkout has no history
         run: |
@@ -30,9 +30,11 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with: {fetch-depth: 0} # the compatibility tests build the previous release
-      # Debian 12's Go and Node.js are too old for the clients.
+      # Debian's Go and Node.js are too old for the clients.
       - uses: actions/setup-go@v7
         with: {go-version: "1.27", cache: false}
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -48,7 +50,7 @@ jobs:
     timeout-minutes: 240
     # The tests mount their own files into containers, so the engine must run inside this one.
     container:
-      image: debian:bookworm
+      image: debian:trixie
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock"}
     steps:
@@ -65,6 +67,8 @@ jobs:
         with: {distribution: temurin, java-version: "25"}
       - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -90,7 +94,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     container:
-      image: debian:bookworm
+      image: debian:trixie
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock", VERSION: "${{ matrix.version }}"}
     steps:
@@ -106,6 +110,8 @@ jobs:
       - if: matrix.version == 'release'
         working-directory: build/deer-flow
         run: git checkout "$(git tag --sort=-version:refname | grep -E -m 1 '^v[0-9.]+$')"
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -132,13 +138,15 @@ jobs:
     if: github.event.schedule == '17 2 * * *' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    container: {image: "debian:bookworm", options: --init --privileged}
+    container: {image: "debian:trixie", options: --init --privileged}
     steps:
       - name: Install git
         run: |
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -150,7 +158,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      image: debian:bookworm
+      image: debian:trixie
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock"}
     steps:
@@ -167,6 +175,8 @@ jobs:
         with: {distribution: temurin, java-version: "25"}
       - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -218,7 +228,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 360
     container:
-      image: debian:bookworm
+      image: debian:trixie
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock", STEP: "${{ matrix.name }}"}
     steps:
@@ -235,6 +245,8 @@ jobs:
         with: {distribution: temurin, java-version: "25"}
       - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
