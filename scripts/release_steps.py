@@ -171,6 +171,7 @@ class Results:
     def __init__(self) -> None:
         self.commit = git("rev-parse", "HEAD")
         project = (ROOT / "CMakeLists.txt").read_text("utf-8")
+        version: str
         (version,) = re.findall(r"project\(tenure VERSION (\S+)", project)
         self.directory = ROOT / "build/check-release" / version
 

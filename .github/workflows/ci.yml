@@ -202,6 +202,7 @@ jobs:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}
       - run: scripts/check
+      - run: echo "$PWD/build/venv/bin" >>"$GITHUB_PATH" # it may have the CMake
       - run: cmake --preset clang && cmake --build --preset clang
       - run: cmake --preset release -DTENURE_TESTS=OFF && cmake --build --preset release
 
@@ -266,8 +267,8 @@ jobs:
     needs: [ci, all, deerflow]
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    # For the Debian packages. The static programs get Debian 13's libraries on any builder.
-    container: debian:bookworm
+    # For the Debian packages, of which python3-tenure needs Debian 13.
+    container: debian:trixie
     steps:
       - name: Install git
         run: |
