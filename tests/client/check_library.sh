@@ -63,8 +63,8 @@ compiles() { # STATEMENT COMPILER [FLAGS...]
     "$@" -Werror=unused-result $cflags -c use.c 2>said
 }
 holds='tenure_keeper_holds(k, "ns", "key")'
-for compiler in "cc -std=c23" "g++ -xc++ -std=c++17"; do
-    command -v "${compiler%% *}" >/dev/null || continue
+for compiler in "cc -xc -std=c23" "clang-22 -xc -std=c23" "g++ -xc++ -std=c++17"; do
+    $compiler -E /dev/null >/dev/null 2>&1 || continue # Debian 12's cc has no C23
     # shellcheck disable=SC2086
     compiles "(void)$holds" $compiler || fail "$compiler: $(cat said)"
     # shellcheck disable=SC2086

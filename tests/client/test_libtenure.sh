@@ -20,7 +20,7 @@ pc=$(find "$folder" -name 'tenure.pc')
 export PKG_CONFIG_PATH="${pc%/*}"
 "${0%/*}/check_library.sh" tenure tenure.h tenure_admin.h
 strange=$(nm -g --defined-only "$archive" | awk 'NF == 3 {print $3}' |
-    grep -v -E '^(tenure_|__(asan|odr_asan|tsan|ubsan))' || true)
+    grep -v -E '^(tenure_|___?(asan|odr_asan|tsan|ubsan))' || true)
 [ -z "$strange" ] || fail "the static library shows: $strange"
 
 cat > "$folder/user.c" <<'END'

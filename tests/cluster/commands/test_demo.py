@@ -49,8 +49,20 @@ def configure(checkout, *options, **environment):
 @pytest.mark.slow
 @pytest.mark.pure
 def test_the_build_uses_the_compiler_in_cc(tmp_path):
-    commands = configure(tmp_path / "tenure", "-DTENURE_TESTS=OFF", CC="clang")
-    assert {os.path.basename(words[0]) for words in commands} == {"clang"}
+    commands = configure(tmp_path / "tenure", "-DTENURE_TESTS=OFF", CC="clang-22")
+    assert {os.path.basename(words[0]) for words in commands} == {"clang-22"}
+
+
+@pytest.mark.slow
+@pytest.mark.pure
+def test_the_build_passes_over_an_old_compiler(tmp_path):
+    for name in ("cc", "gcc"):
+        (tmp_path / name).write_text("#!/bin/sh\necho '#define __GNUC__ 14'\n")
+        (tmp_path / name).chmod(0o755)
+    commands = configure(tmp_path / "tenure", "-DTENURE_TESTS=OFF", CC="",
+                         PATH=f"{tmp_path}:{os.environ['PATH']}")
+    [compiler] = {words[0] for words in commands}
+    assert not compiler.startswith(str(tmp_path))
 
 
 @pytest.mark.slow

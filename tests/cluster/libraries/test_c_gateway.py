@@ -239,8 +239,8 @@ def case_manual_gateway_in_c() -> None:
     build = pathlib.Path(os.environ["TENURE_BUILD"])
     page = pathlib.Path(ROOT, "docs/gateways.md").read_text("utf-8")
     block = re.search(r"^## A gateway in C$.*?^```sh\n(.*?)^```", page, re.M | re.S)[1]
-    # A library with a sanitizer needs that in the program too.
-    flags = re.search(r"^CMAKE_C_FLAGS:\w+=(.*)", (build / "CMakeCache.txt").read_text(), re.M)[1]
+    # A library with a sanitizer needs that of the same compiler in the program too.
+    cache = dict(re.findall(r"(?m)^(\w+):\w+=(.*)", (build / "CMakeCache.txt").read_text()))
     prefix = unshare("--net")
     with workplace() as directory:
         for component in ("libtenure", "libtenure-node"):
@@ -248,7 +248,7 @@ def case_manual_gateway_in_c() -> None:
                             "--component", component], check=True, stdout=subprocess.DEVNULL)
         [library] = directory.rglob("libtenure-node.so")
         script = f"""ip link set lo up
-            cc() {{ command cc {flags} "$@"; }}
+            cc() {{ command {cache["CMAKE_C_COMPILER"]} {cache["CMAKE_C_FLAGS"]} "$@"; }}
             mkdir empty; cd empty; cp ../usr/share/doc/tenure/examples/gateway/* .
             {block}"""
         with open(directory / "said", "wb") as out, open(directory / "log", "wb") as log:

@@ -1,6 +1,5 @@
 """Large requests and replies on many connections: all finish, and memory stays within its limit."""
 import contextlib
-import pathlib
 import resource
 import select
 import socket
@@ -13,7 +12,7 @@ import msgpack
 
 from api import ApiError
 from harness import Cluster, check, wait_until
-from node_process import judge_memory, memory_kib, serves
+from node_process import has_address_sanitizer, judge_memory, memory_kib, serves
 
 MIB = 1 << 20
 
@@ -83,7 +82,7 @@ def case_unread_memory():
         apis = [stack.enter_context(node.api()) for _ in range(160)]
         time.sleep(0.1)
         before_kib = memory_kib(node, "VmRSS:")
-        if "libasan" not in pathlib.Path(f"/proc/{node.process.pid}/maps").read_text("ascii"):
+        if not has_address_sanitizer(node):
             cap = memory_kib(node, "VmData:") * 1024 + 320 * MIB
             resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (cap, cap))
         # A request that waits past its timeout gets only a short error.

@@ -14,6 +14,7 @@ import msgpack
 from access_bed import Token
 from api import ApiError
 from harness import Cluster, Skip, check, leave_out, wait_until
+from node_process import has_address_sanitizer
 from node_reports import metric
 from remote_callers import PATIENT_MS, TTL_MS, Client, tenure
 
@@ -290,9 +291,8 @@ def case_port_memory(rounds):
         raise Skip(f"only {most} open files")
     with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
         node, token_file = cluster.nodes[0], cluster.token_file()
-        with open(f"/proc/{node.process.pid}/maps") as maps:
-            if "libasan" in maps.read():
-                raise Skip("a sanitizer keeps freed memory")
+        if has_address_sanitizer(node):
+            raise Skip("a sanitizer keeps freed memory")
 
         def resident():
             with open(f"/proc/{node.process.pid}/statm") as file:

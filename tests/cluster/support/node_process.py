@@ -14,11 +14,14 @@ def rss_kib(pid):
         return next(int(line.split()[1]) for line in status if line.startswith("VmRSS:"))
 
 
+def has_address_sanitizer(node) -> bool:
+    """Looks into the program, because with clang the sanitizer is no library of its own."""
+    return b"__asan_init" in pathlib.Path(f"/proc/{node.process.pid}/exe").read_bytes()
+
+
 def judge_memory(node, kib, kib_max, what):
     """A sanitizer keeps what is freed for a while; with one, only that the node lives is judged."""
-    with open(f"/proc/{node.process.pid}/maps", encoding="ascii") as maps:
-        sanitized = "libasan" in maps.read()
-    check(sanitized or kib < kib_max, f"{kib} KiB for {what}, at most {kib_max}")
+    check(kib < kib_max or has_address_sanitizer(node), f"{kib} KiB for {what}, at most {kib_max}")
 
 
 def open_pidfd(pid):
