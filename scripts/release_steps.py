@@ -171,9 +171,8 @@ class Results:
     def __init__(self) -> None:
         self.commit = git("rev-parse", "HEAD")
         project = (ROOT / "CMakeLists.txt").read_text("utf-8")
-        version: str
         (version,) = re.findall(r"project\(tenure VERSION (\S+)", project)
-        self.directory = ROOT / "build/check-release" / version
+        self.directory: pathlib.Path = ROOT / "build/check-release" / version
 
     def path(self, step: Step, suffix: str) -> pathlib.Path:
         return self.directory / f"{step.name.replace('/', '_')}.{suffix}"
