@@ -252,3 +252,15 @@ async def test_a_shutdown_records_the_old_mark_at_a_slow_node_after_a_restore(wo
     assert await pool.shutdown(stop=False) == 0
     world.node.fault = lambda _: None
     assert (await warm(await fleet.pool())).instance == old.instance
+
+
+@pytest.mark.parametrize("timeout_ms, left_count", [(60_000, 0), (20_000, 1)])
+async def test_a_full_stop_waits_out_the_grace_after_a_restore_if_it_has_time(
+        world, fleet, timeout_ms, left_count):
+    pool = await fleet.pool(ttl_ms=30_000, grace_ms=30_000, reconcile_interval_ms=10_000)
+    await warm(pool)
+    await world.at(100)
+    world.node.restore()
+    assert await pool.shutdown(stop="last", timeout_ms=timeout_ms) == left_count
+    assert len(fleet.backend.instances) == left_count
+    assert all(at_ms >= 30_100 for at_ms, _ in fleet.stops)
