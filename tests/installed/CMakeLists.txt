@@ -15,8 +15,9 @@ foreach(name test_tenure_node test_tenure_node_crash test_tenure_node_failed
         test_tenure_node_forked test_tenure_node_host test_tenure_node_stop)
     add_executable(installed_${name} ../node/${name}.c)
     target_link_libraries(installed_${name} PRIVATE installed-bed)
-    # Some replace getaddrinfo, which the library must see.
-    set_target_properties(installed_${name} PROPERTIES C_VISIBILITY_PRESET default)
+    # Some replace getaddrinfo, which the library must see. An RPATH would hide the installed one.
+    set_target_properties(installed_${name} PROPERTIES
+        C_VISIBILITY_PRESET default SKIP_BUILD_RPATH ON)
     add_dependencies(installed installed_${name})
     tenure_register(${name} COMMAND installed_${name})
     set_property(TEST installed/${name} PROPERTY ENVIRONMENT LD_LIBRARY_PATH=${libraries})
