@@ -16,6 +16,9 @@ on:
 permissions:
   contents: read
 
+# Some tests change their user, so every user must be able to run Python.
+env: {UV_PYTHON_INSTALL_DIR: /opt/python, UV_PYTHON_BIN_DIR: /usr/local/bin}
+
 jobs:
   ci:
     if: github.event.schedule != '47 6 * * 6'
@@ -33,8 +36,8 @@ jobs:
       # Debian's Go and Node.js are too old for the clients.
       - uses: actions/setup-go@v7
         with: {go-version: "1.27", cache: false}
-      - uses: actions/setup-python@v6
-        with: {python-version-file: .python-version}
+      - uses: astral-sh/setup-uv@v10.1.0
+      - run: uv python install # that of .python-version
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -54,10 +57,10 @@ jobs:
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock"}
     steps:
-      - name: Install git, Compose and the engine that it recommends
+      - name: Install git, Docker and Compose
         run: |
           apt-get update
-          apt-get install -y --install-recommends ca-certificates git docker-compose
+          apt-get install -y --install-recommends ca-certificates git docker.io docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}
@@ -67,8 +70,8 @@ jobs:
         with: {distribution: temurin, java-version: "25"}
       - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
-      - uses: actions/setup-python@v6
-        with: {python-version-file: .python-version}
+      - uses: astral-sh/setup-uv@v10.1.0
+      - run: uv python install # that of .python-version
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -98,10 +101,10 @@ jobs:
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock", VERSION: "${{ matrix.version }}"}
     steps:
-      - name: Install git, Python, Compose and the engine that it recommends
+      - name: Install git, Python, Docker and Compose
         run: |
           apt-get update
-          apt-get install -y --install-recommends ca-certificates git python3 docker-compose
+          apt-get install -y --install-recommends ca-certificates git python3 docker.io docker-compose
           git config --system --add safe.directory "*"
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}
@@ -110,12 +113,11 @@ jobs:
       - if: matrix.version == 'release'
         working-directory: build/deer-flow
         run: git checkout "$(git tag --sort=-version:refname | grep -E -m 1 '^v[0-9.]+$')"
-      - uses: actions/setup-python@v6
-        with: {python-version-file: .python-version}
+      - uses: astral-sh/setup-uv@v10.1.0
+      - run: uv python install # that of .python-version
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
-      - uses: astral-sh/setup-uv@v10.1.0
       - name: Install DeerFlow's dependencies, and put its source on their path
         working-directory: build/deer-flow/backend
         run: |
@@ -145,8 +147,8 @@ jobs:
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
-      - uses: actions/setup-python@v6
-        with: {python-version-file: .python-version}
+      - uses: astral-sh/setup-uv@v10.1.0
+      - run: uv python install # that of .python-version
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -162,10 +164,10 @@ jobs:
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock"}
     steps:
-      - name: Install git, Compose and the engine that it recommends
+      - name: Install git, Docker and Compose
         run: |
           apt-get update
-          apt-get install -y --install-recommends ca-certificates git docker-compose
+          apt-get install -y --install-recommends ca-certificates git docker.io docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}
@@ -175,8 +177,8 @@ jobs:
         with: {distribution: temurin, java-version: "25"}
       - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
-      - uses: actions/setup-python@v6
-        with: {python-version-file: .python-version}
+      - uses: astral-sh/setup-uv@v10.1.0
+      - run: uv python install # that of .python-version
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
@@ -204,7 +206,11 @@ jobs:
       - run: scripts/check
       - run: echo "$PWD/build/venv/bin" >>"$GITHUB_PATH" # it may have the CMake
       - run: cmake --preset clang && cmake --build --preset clang
-      - run: cmake --preset release -DTENURE_TESTS=OFF && cmake --build --preset release
+      - name: Test the installed libraries, which the other jobs build with clang
+        run: |
+          cmake --preset release && cmake --build --preset release --target installed
+          cmake --install build/release --prefix "$PWD/build/installed/prefix"
+          ctest --preset release -L installed
 
   # `all`, DeerFlow's suites and the bounds run each night. The other benchmarks need a quiet machine.
   list-steps:
@@ -233,10 +239,10 @@ jobs:
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock", STEP: "${{ matrix.name }}"}
     steps:
-      - name: Install git, Python, Compose and the engine that it recommends
+      - name: Install git, Python, Docker and Compose
         run: |
           apt-get update
-          apt-get install -y --install-recommends ca-certificates git python3 docker-compose
+          apt-get install -y --install-recommends ca-certificates git python3 docker.io docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}
@@ -246,8 +252,8 @@ jobs:
         with: {distribution: temurin, java-version: "25"}
       - uses: stCarolas/setup-maven@v5.1
         with: {maven-version: 3.10.3}
-      - uses: actions/setup-python@v6
-        with: {python-version-file: .python-version}
+      - uses: astral-sh/setup-uv@v10.1.0
+      - run: uv python install # that of .python-version
       - run: apt-get install -y libatomic1 # for Node.js
       - uses: actions/setup-node@v7
         with: {node-version: 26}
