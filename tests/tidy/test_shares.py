@@ -16,18 +16,15 @@ SHARES = 24
 IN_NO_SHARE = {"quick", "engine", "own_core", "long_only"}
 TIME_LIMIT_S = 300
 COMMIT = "67d1751e" * 5
-GROUP = "grouped"
 
 claimed = []
 
 
 def pytest_itemcollected(item):
-    """Also puts each case into a group, since `loadgroup` renames such cases."""
     timeout = item.get_closest_marker("timeout")
     is_long = timeout and not 0 < timeout.args[0] <= TIME_LIMIT_S  # 0 is no limit
     if not is_long and IN_NO_SHARE.isdisjoint(mark.name for mark in item.iter_markers()):
         claimed.append(item.nodeid)
-    item.add_marker(pytest.mark.xdist_group(GROUP))
 
 
 def pytest_collection_finish(session):
@@ -66,4 +63,4 @@ def test_each_case_is_in_one_share_which_workers_run_whole():
     assert sorted(case for share in shares for case in share) == sorted(found["claimed"])
 
     passed = lines_after("PASSED ", "-rp", "-n", "2", "--dist", "loadgroup", "--share", COMMIT)
-    assert sorted(passed) == sorted(f"{case}@{GROUP}" for case in shares[int(COMMIT, 16) % SHARES])
+    assert sorted(passed) == sorted(shares[int(COMMIT, 16) % SHARES])
