@@ -50,7 +50,8 @@ OLD_SPELLING = re.compile(
 # Written in two parts so that this file does not break its own rule.
 LEFTOVER = re.compile(r"\b(FIX" r"ME|TO" r"DO)\b")
 PLACES = re.compile(
-    r"/(?:work|root|Users)" r"/\w|/home" r"/[a-z]|deb\.debian" r"\.org|docker" r"\.io|quay" r"\.io"
+    r"/(?:work|root|Users)" r"/\w|/home" r"/[a-z]|deb\.debian" r"\.org|quay" r"\.io"
+    r"|docker" r"\.io(?! docker-compose)"  # but not Debian's package of that name
     r"|g(?:h)?cr" r"\.io|pypi" r"\.org|proxy\.golang" r"\.org|registry\.npmjs" r"\.org"
 )
 COMMAND_BLOCK = re.compile(r"^```(?:sh|bash|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
