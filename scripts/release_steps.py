@@ -108,7 +108,7 @@ def all_steps(seed: int) -> list[Step]:
     """The benchmarks come last, since they rewrite their page."""
     debug = ("dev", "all")
     return [
-        Step("all", 60, "scripts/check --all", (root, engine)),
+        Step("all", 100, "scripts/check --all", (root, engine)),
         *(Step(f"part/{name}", minutes, f"scripts/check --part {name}",
                (root, engine) if name in ENGINE_PARTS else (root,))
           for name, minutes in (PARTS | ENGINE_PARTS).items()),

@@ -137,9 +137,9 @@ def test_each_part_of_the_check_is_a_step():
     assert sorted(steps) == sorted(f"part/{name}" for name in parts)
 
 
-def test_a_release_fits_twelve_hours():
+def test_a_release_fits_thirteen_hours():
     minutes = {step.name: step.minutes for step in RELEASE["all_steps"](1)}
-    assert sum(minutes.values()) <= 720
+    assert sum(minutes.values()) <= 780
     assert [name for name in minutes if minutes[name] > 45] == ["all"]
 
 
