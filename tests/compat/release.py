@@ -324,13 +324,14 @@ def record_format(folder):
         first.kill()
         for node in cluster.up():
             node.stop()
+        record = pathlib.Path(cluster.folder, "expected.json")
+        record.write_text(json.dumps(expected, indent=1), "ascii")
         with tarfile.open(os.path.join(folder, f"format-{FORMAT}.tar.xz"), "w:xz") as archive:
+            archive.add(record, record.name)
             archive.add(snapshot, "snapshot")
             archive.add(f"{cluster.folder}/token", "token")
             for node in cluster.nodes:
                 archive.add(node.data, f"{node.number}/data")
-    with open(os.path.join(folder, f"format-{FORMAT}.json"), "w", encoding="ascii") as file:
-        print(json.dumps(expected, indent=1), file=file)
 
 
 def record(commit):
