@@ -174,6 +174,7 @@ def build_operator(directory: pathlib.Path) -> pathlib.Path:
     return directory / "example"
 
 
+@pytest.mark.own_core
 @pytest.mark.timeout(1500)
 def case_go_manager_recipe(tmp_path: pathlib.Path) -> None:
     use_go(ELECTORS)

@@ -22,7 +22,8 @@ from redis_options import metric, write
 from redis_port import (BUILD, Error, Wire, current_server, redis_cluster, redis_server,
                         version_of)
 
-pytestmark = pytest.mark.timeout(900)  # the first case of a language installs its libraries
+# The first case of a language installs its libraries, and compiles them for minutes.
+pytestmark = [pytest.mark.own_core, pytest.mark.timeout(900)]
 # A Java case starts ten JVMs. Several such cases at once would starve each other.
 each_language = pytest.mark.parametrize("language", [
     pytest.param(name, marks=[pytest.mark.xdist_group(name)] if name == "java" else [])
