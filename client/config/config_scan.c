@@ -28,6 +28,7 @@ static void scan_code(struct scanner *scanner);
 static bool may_precede_text(uint8_t before, unsigned depth);
 static void scan_name(struct scanner *scanner);
 static void scan_number(struct scanner *scanner);
+static bool next_begins_unit(const struct scanner *scanner);
 static bool next_is(const struct scanner *scanner, char next);
 static bool is_control(uint8_t byte);
 static bool is_letter(uint8_t byte);
@@ -134,8 +135,8 @@ static void scan_name(struct scanner *scanner)
     scanner->name = slice_from(base + start, scanner->at + 1 - start);
 }
 
-/* Scans an integer, and rejects it if it has too many digits. Leaves scanner->at on its last
- * digit. */
+/* Scans an integer, and rejects it if it has too many digits or a unit. Leaves scanner->at on its
+ * last digit. */
 static void scan_number(struct scanner *scanner)
 {
     const uint8_t *base = scanner->text.base;
@@ -153,7 +154,16 @@ static void scan_number(struct scanner *scanner)
     if (count > (hex ? HEX_DIGITS_MAX : DIGITS_MAX)) {
         scanner->why = "a number of more than 9 digits";
         scanner->number = slice_from(base + start, scanner->at + 1 - start);
+    } else if (next_begins_unit(scanner)) {
+        scanner->why = "a value with letters needs quotes, as in \"256MiB\" or \"2s\"";
     }
+}
+
+/* In libconfig's numbers, L marks a long integer and e an exponent. */
+static bool next_begins_unit(const struct scanner *scanner)
+{
+    return scanner->at + 1 < scanner->text.len && is_letter(scanner->text.base[scanner->at + 1]) &&
+           !next_is(scanner, 'L') && !next_is(scanner, 'e') && !next_is(scanner, 'E');
 }
 
 static bool next_is(const struct scanner *scanner, char next)

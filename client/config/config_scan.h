@@ -1,8 +1,9 @@
 /* Scans a configuration file before libconfig parses it. Pure.
  *
  * It rejects what libconfig would silently misread, or would open other files for: integers of more
- * than 9 digits (some versions wrap at 32 bits, all at 64; no option is that large), @include,
- * brackets nested more than two deep, control characters, and \x escapes in strings. */
+ * than 9 digits (some versions wrap at 32 bits, all at 64), @include, brackets nested more than two
+ * deep, control characters, and \x escapes in strings. It also rejects a size or a duration without
+ * quotes, for which libconfig would report a syntax error in the next line. */
 #ifndef CLIENT_CONFIG_CONFIG_SCAN_H_
 #define CLIENT_CONFIG_CONFIG_SCAN_H_
 

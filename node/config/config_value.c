@@ -3,7 +3,6 @@
 #include "node/config/config_value.h"
 
 #include <inttypes.h>
-#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -12,10 +11,14 @@
 #include "fsm/base/digits.h"
 #include "fsm/base/duration.h"
 #include "fsm/base/units.h"
+#include "node/config/config_size.h"
 #include "node/config/config_text.h"
 #include "node/os/endpoint.h"
 
 #define DIGITS_MAX 18u /* limit on decimal digits; any such number fits in 63 bits */
+
+/* A smaller number without a unit was probably meant as MiB or KiB, and not as bytes. */
+#define BARE_SIZE_MIN MIB
 
 /* How many leading characters of a join token are shown when the configuration is printed. They
  * reveal only part of the cluster's id, and nothing of the secret. */
@@ -30,8 +33,7 @@ static const char *const level_words[] = {"error", "warn", "info", "debug", null
 static const char *const format_words[] = {"text", "json", nullptr};
 static const char *const lease_words[] = {"notable", "off", "all", nullptr};
 
-/* The units of durations and of sizes, smallest first. Printing uses the largest unit that divides
- * the value. */
+/* The units in which durations and sizes are printed, smallest first. */
 static const struct unit duration_units[] = {
     {"ms", 1}, {"s", MS_PER_S}, {"m", 60 * MS_PER_S}, {"h", 3600 * MS_PER_S}, {nullptr, 0}};
 static const struct unit size_units[] = {
@@ -44,7 +46,8 @@ static bool set_number(void *field, const struct spec *spec, const struct value 
 static bool set_token(struct config *config, struct slice text);
 static bool set_endpoints(struct config *config, struct slice text);
 static bool parse_number(struct slice text, uint64_t *out_number);
-static bool parse_quantity(struct slice text, const struct unit *units, uint64_t *out_number);
+static const char *read_size(const struct spec *spec, const struct value *value,
+                             uint64_t *out_bytes);
 static bool parse_duration(struct slice text, uint64_t *out_ms);
 static bool parse_mode(struct slice text, uint32_t *out_mode);
 static bool is_name(struct slice text);
@@ -52,7 +55,8 @@ static bool is_path(struct slice text);
 static bool is_address(struct slice text);
 static bool is_endpoint(struct slice text);
 static bool is_hosts(struct slice text);
-static void violate(const struct spec *spec, const struct value *value, struct violation *out);
+static void violate(const struct spec *spec, const struct value *value, const char *rule,
+                    struct violation *out);
 static void print_quantity(uint64_t number, const struct unit *units, struct buf *out);
 
 enum status config_value_set(struct config *config, const struct spec *spec,
@@ -61,6 +65,7 @@ enum status config_value_set(struct config *config, const struct spec *spec,
     void *field = (char *)config + spec->offset;
     bool text = value->kind == VALUE_KIND_TEXT;
     bool done = false;
+    const char *rule = spec->rule;
     if (text && spec->kind != KIND_ENDPOINTS && config_text_has_token(value->text)) {
         /* Paths and names appear in the log. */
         violation_set_text(out_violation, spec->name, "a join token",
@@ -96,14 +101,17 @@ enum status config_value_set(struct config *config, const struct spec *spec,
             }
         }
         break;
-    case KIND_DURATION:
     case KIND_SIZE:
+        rule = read_size(spec, value, field);
+        done = rule == nullptr;
+        break;
+    case KIND_DURATION:
     case KIND_COUNT:
         done = set_number(field, spec, value);
         break;
     }
     if (!done) {
-        violate(spec, value, out_violation);
+        violate(spec, value, rule, out_violation);
         return STATUS_INVALID;
     }
     return STATUS_OK;
@@ -205,8 +213,6 @@ static bool set_number(void *field, const struct spec *spec, const struct value 
     bool known = false;
     if (spec->kind == KIND_DURATION) {
         known = value->kind == VALUE_KIND_TEXT && parse_duration(value->text, &number);
-    } else if (spec->kind == KIND_SIZE) {
-        known = value->kind == VALUE_KIND_TEXT && parse_quantity(value->text, size_units, &number);
     } else if (value->kind == VALUE_KIND_INTEGER) {
         known = value->number >= 0;
         number = (uint64_t)value->number;
@@ -274,23 +280,24 @@ static bool parse_number(struct slice text, uint64_t *out_number)
     return text.len <= DIGITS_MAX && decimal_parse_strict(text, out_number);
 }
 
-static bool parse_quantity(struct slice text, const struct unit *units, uint64_t *out_number)
+/* Returns NULL and stores the bytes, or returns the rule that `value` breaks. */
+static const char *read_size(const struct spec *spec, const struct value *value,
+                             uint64_t *out_bytes)
 {
-    size_t digits = 0;
-    while (digits < text.len && text.base[digits] >= '0' && text.base[digits] <= '9') {
-        digits++;
+    struct config_size size = {0};
+    if (value->kind == VALUE_KIND_INTEGER && value->number >= 0) {
+        size.bytes = (uint64_t)value->number;
+    } else if (value->kind != VALUE_KIND_TEXT || !config_size_parse(value->text, &size)) {
+        return spec->rule;
     }
-    uint64_t number;
-    if (!parse_number(slice_from(text.base, digits), &number)) {
-        return false;
+    if (!size.has_unit && size.bytes > 0 && size.bytes < BARE_SIZE_MIN) {
+        return "needs a unit, as in 256MiB or 2GiB";
     }
-    struct slice name = slice_from(text.base + digits, text.len - digits);
-    for (unsigned i = 0; units[i].name != nullptr; i++) {
-        if (slice_equal(name, slice_text(units[i].name))) {
-            return !ckd_mul(out_number, number, units[i].factor);
-        }
+    if (size.bytes < spec->min || size.bytes > spec->max) {
+        return spec->rule;
     }
-    return false;
+    *out_bytes = size.bytes;
+    return nullptr;
 }
 
 static bool parse_duration(struct slice text, uint64_t *out_ms)
@@ -370,32 +377,33 @@ static bool is_hosts(struct slice text)
     return true;
 }
 
-static void violate(const struct spec *spec, const struct value *value, struct violation *out)
+static void violate(const struct spec *spec, const struct value *value, const char *rule,
+                    struct violation *out)
 {
     switch (value->kind) {
     case VALUE_KIND_TEXT:
         if (value->from_line) {
-            violation_set(out, spec->name, value->text, spec->rule);
+            violation_set(out, spec->name, value->text, rule);
         } else {
             char quoted[VIOLATION_VALUE_LEN_MAX];
             int len = snprintf(quoted, sizeof quoted, "\"%.*s\"",
                                (int)min_u64(value->text.len, sizeof quoted),
                                value->text.len > 0 ? (const char *)value->text.base : "");
             size_t shown = min_u64((uint64_t)len, sizeof quoted - 1);
-            violation_set(out, spec->name, slice_from(quoted, shown), spec->rule);
+            violation_set(out, spec->name, slice_from(quoted, shown), rule);
         }
         return;
     case VALUE_KIND_INTEGER: {
         char number[24];
         (void)snprintf(number, sizeof number, "%" PRId64, value->number);
-        violation_set_text(out, spec->name, number, spec->rule);
+        violation_set_text(out, spec->name, number, rule);
         return;
     }
     case VALUE_KIND_BOOL:
-        violation_set_text(out, spec->name, value->truth ? "true" : "false", spec->rule);
+        violation_set_text(out, spec->name, value->truth ? "true" : "false", rule);
         return;
     case VALUE_KIND_OTHER:
-        violation_set_text(out, spec->name, value->what, spec->rule);
+        violation_set_text(out, spec->name, value->what, rule);
         return;
     }
 }

@@ -19,7 +19,7 @@ enum kind {
     KIND_SWITCH,
     KIND_WORD,     /* one of a fixed list of words; stored as its index */
     KIND_DURATION, /* a string with a unit; stored in milliseconds */
-    KIND_SIZE,     /* a string with a unit; stored in bytes */
+    KIND_SIZE,     /* a string as in config_size.h, or an integer; stored in bytes */
     KIND_COUNT,
 };
 

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fsm/base/units.h"
 #include "node/config/help.h"
 #include "node/config/options.h"
 #include "node/os/endpoint.h"
@@ -194,6 +195,61 @@ UNIT(test_config__t7_absurd_numbers_are_refused_with_field_value_and_range)
     accepts("voters = 1");
 }
 
+UNIT(test_config__sizes_as_people_type_them)
+{
+    static const struct {
+        const char *text;
+        uint64_t bytes;
+    } sizes[] = {
+        {"256MiB", 256 * MIB}, {"256Mi", 256 * MIB}, {"256mib", 256 * MIB}, {"256 MiB", 256 * MIB},
+        {"256m", 256 * MIB}, {"256M", 256 * MIB}, {"256MB", 256 * MIB}, {"256 M", 256 * MIB},
+        {" 256Mi", 256 * MIB}, {"256Mi\r\n", 256 * MIB}, {"268435456", 256 * MIB},
+        {"268435456b", 256 * MIB}, {"1Gi", 1024 * MIB}, {"1g", 1024 * MIB}, {"1G", 1024 * MIB},
+        {"1gb", 1024 * MIB}, {"1.5GiB", 1536 * MIB}, {"0.5Gi", 512 * MIB}, {"1.1G", 1181116007},
+        {"0.250000000000000000000000G", 256 * MIB}, {"512Ki", 512 * KIB}, {"1Ti", MIB * MIB},
+        {"8589934592", 8192 * MIB}, {"1048576", MIB}, {"1B", 1}, {"0", 0}, {"0.0G", 0},
+    };
+    for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
+        struct config config = {.memory_bytes = UINT64_MAX};
+        if (node_config_option(&config, "memory", sizes[i].text, &error) != STATUS_OK) {
+            fail_msg("%s", error.text);
+        }
+        assert_int_equal(config.memory_bytes, sizes[i].bytes);
+    }
+    struct config config;
+    const char *file = "memory = 268435456; reserve = \"1.5g\"; snapshot_bytes = \"512Ki\"";
+    assert_int_equal(parse(file, &config), STATUS_OK);
+    assert_int_equal(config.memory_bytes, 256 * MIB);
+    assert_int_equal(config.reserve_bytes, 1536 * MIB);
+    assert_int_equal(config.snapshot_bytes, 512 * KIB);
+}
+
+UNIT(test_config__a_size_that_is_unclear_or_too_large_is_refused)
+{
+    static const char *const sizes[] = {
+        "", " ", "M", "-1G", "+1G", "1,5GiB", "1,024M", "1 024M", "129e6", "0x100M", "1.5B", "0.5",
+        "268435456.5", "1.G", ".5G", "1.2.3G", "256iB", "256MM", "256Mi B", "256Mbit", "1G1M",
+        "50%", "1P", "1.001T", "16777216T", "16777215.99999999999999T", "18446744073709551616",
+    };
+    for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
+        struct config config = {.memory_bytes = 7};
+        assert_int_equal(node_config_option(&config, "memory", sizes[i], &error), STATUS_INVALID);
+        assert_non_null(strstr(error.text, ": must be a size like 256MiB or 2GiB in "));
+        assert_int_equal(config.memory_bytes, 7);
+    }
+    refuses_at("memory = -268435456", "t.conf:1: memory: -268435456: must be a size like ");
+    refuses_at("memory = 129e6", "t.conf:1: memory: a floating-point number: must be a size ");
+    refuses("memory = 256", "t.conf:1: memory: 256: needs a unit, as in 256MiB or 2GiB");
+    refuses("snapshot_bytes = \"1048575\"",
+            "t.conf:1: snapshot_bytes: \"1048575\": needs a unit, as in 256MiB or 2GiB");
+    refuses_at("memory = 2097152", "memory: must be at least 16MiB");
+    assert_non_null(strstr(error.text, "a number without a unit counts bytes"));
+    refuses("memory = 8589934592",
+            "t.conf:1: memory: 8589934592: needs quotes, since it has more than 9 digits");
+    refuses("memory = 1.5G\n",
+            "t.conf:1: a value with letters needs quotes, as in \"256MiB\" or \"2s\"");
+}
+
 UNIT(test_config__sizes_modes_words_names_and_switches)
 {
     accepts("reserve = \"1MiB\"");
@@ -201,7 +257,6 @@ UNIT(test_config__sizes_modes_words_names_and_switches)
     accepts("snapshot_bytes = \"0B\"");
     refuses("reserve = \"1023KiB\"", "t.conf:1: reserve: \"1023KiB\": must be a size like 512KiB, "
                                      "64MiB or 1GiB in 1MiB..16GiB");
-    refuses_at("reserve = \"64MB\"", "t.conf:1: reserve: ");
     refuses_at("reserve = \"64\"", "t.conf:1: reserve: ");
     refuses_at("reserve = \"17179869185GiB\"", "t.conf:1: reserve: ");
     accepts("socket_mode = \"777\"");
