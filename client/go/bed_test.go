@@ -156,7 +156,10 @@ func (n node) token(t *testing.T) string {
 }
 
 type description struct {
-	Lease            *struct{}
+	Lease *struct {
+		TTLMs  int `json:"ttl_ms"`
+		LeftMs int `json:"ms_left"`
+	}
 	Holding, Waiting int
 	Holders          []struct{ Key string }
 	Waiters          []struct{ Ticket uint64 }

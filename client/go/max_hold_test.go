@@ -77,6 +77,44 @@ func TestMaxHoldEndsALockWhoseNodeIsPaused(t *testing.T) {
 	must(t, rival.Unlock())
 }
 
+func TestMaxHoldLockNoticesATakeInItsLastTTL(t *testing.T) {
+	t.Parallel()
+	c := tenuretest.NewClient(t, shared.socket())
+	l := lock(t, c, t.Name(), tenure.Options{TTL: time.Hour, MaxHold: 8 * time.Second})
+	_, err := c.Take(background, t.Name(), tenure.Options{})
+	must(t, err)
+	receive(t, l.Context().Done())
+	wantError(t, l.Unlock(), tenure.ErrLost, "(cause: taken by")
+}
+
+// Wherever the process is paused, the key is soon free, but not while the holder relies on it.
+func TestMaxHoldRenewalsEndTheLeaseASecondAfterTheLimit(t *testing.T) {
+	t.Parallel()
+	const maxHold = 8 * time.Second
+	c, asked := tenuretest.NewClient(t, shared.socket()), time.Now()
+	l := lock(t, c, t.Name(), tenure.Options{TTL: time.Hour, MaxHold: maxHold})
+	granted, ttls := time.Now(), map[int]bool{}
+	for ; ; time.Sleep(300 * time.Millisecond) {
+		before := time.Now()
+		lease := shared.describe(t, t.Name()).Lease
+		if l.Err() != nil {
+			break
+		}
+		left := time.Duration(lease.LeftMs) * time.Millisecond
+		ttls[lease.TTLMs] = true
+		if end := time.Since(asked) + left; end < maxHold {
+			t.Fatalf("the lease ends after only %v", end)
+		}
+		if end := before.Sub(granted) + left; end > maxHold+2*time.Second {
+			t.Fatalf("the lease lasts for %v", end)
+		}
+	}
+	if len(ttls) != 3 { // Each renewal has a shorter TTL.
+		t.Errorf("got the TTLs %v, want those of a grant and two renewals", ttls)
+	}
+	wantError(t, l.Unlock(), tenure.ErrLost, "(cause: max_hold)")
+}
+
 func TestMaxHoldRefusesBadValues(t *testing.T) {
 	t.Parallel()
 	c := tenuretest.NewClient(t, shared.socket())

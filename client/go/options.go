@@ -89,9 +89,8 @@ func (o *Options) apply(r *request) error {
 	case r.key == "" && len(r.permits) > 0:
 		r.key = r.owner
 	}
-	if o.MaxHold != 0 && o.MaxHold < r.ttl {
-		// A holder relies on 99% of a TTL, which also has to cover the time that the grant takes.
-		r.ttl = min(r.ttl, o.MaxHold*100/99+time.Second)
+	if o.MaxHold != 0 {
+		r.ttl = capTTL(r.ttl, o.MaxHold)
 	}
 	if len(r.meta) > metaMax || len(r.permits) > permitsMax {
 		return errorf(ErrInvalid, "a lease has at most %d bytes of Meta and %d permits (got %d and %d)",
@@ -110,4 +109,13 @@ func checkKey(key string) error {
 		return errorf(ErrInvalid, "a key must have 1 to %d bytes (got %d)", keyMax, len(key))
 	}
 	return nil
+}
+
+// capTTL returns the TTL for a lease that may be held for hold more. It ends about a second after
+// that, so that a paused process frees the key too. A holder relies on 99% of a TTL.
+func capTTL(ttl, hold time.Duration) time.Duration {
+	if hold >= ttl {
+		return ttl
+	}
+	return min(ttl, max(hold, 0)*100/99+time.Second)
 }

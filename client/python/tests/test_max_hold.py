@@ -75,6 +75,52 @@ async def test_the_node_frees_the_key_if_the_client_cannot_release_it(world):
         assert (await client.owner("box")).ttl_ms == 2000
 
 
+@pytest.mark.pure
+@pytest.mark.parametrize("ttl_ms", [9000, 60_000])
+@pytest.mark.parametrize("taken_ms", [100, 3100, 5100])
+async def test_a_take_in_the_last_ttl_is_noticed_at_the_next_renewal(world, ttl_ms, taken_ms):
+    client, lost = world.client(), []
+    lock = client.lock(
+        "box", ttl_ms=ttl_ms, max_hold_ms=8800, on_lost=lambda _: lost.append(world.ms)
+    )
+    lease = await lock.acquire()
+    third_ms = (await client.owner("box")).ttl_ms // 3
+    await world.at(taken_ms)
+    await client.take("box", ttl_ms=60_000)
+    await world.at(taken_ms + third_ms)
+    assert lost and not lease.holds()
+    with pytest.raises(LockLostError, match="has it now"):
+        await lease.release()
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize(("ttl_ms", "max_hold_ms"), [(60_000, 10_000), (9000, 20_000)])
+async def test_renewals_end_the_lease_a_second_after_the_limit(world, ttl_ms, max_hold_ms):
+    """Wherever the process is paused, the key is soon free, but not while the holder has it."""
+    client = world.client()
+    async with client.lock("box", ttl_ms=ttl_ms, max_hold_ms=max_hold_ms) as lease:
+        for ms in range(0, max_hold_ms, 100):
+            await world.at(ms)
+            end_ms = ms + (await client.owner("box")).ms_left
+            assert lease.holds() and end_ms <= max_hold_ms * 1.011 + 1000
+            assert end_ms >= min(ms + ttl_ms * 2 // 3, max_hold_ms + NOTICE_MS)
+    assert len(world.node.times("renew")) == max_hold_ms // (min(ttl_ms, 11_101) // 3)
+
+
+@pytest.mark.pure
+async def test_a_limit_before_the_first_renewal_wakes_a_sleeping_renewer(world):
+    client, lost = world.client(), []
+    async with client.lock("other", ttl_ms=3600):  # The renewer sleeps until 1200 ms.
+        await world.at(1000)
+        lock = client.lock(
+            "box", ttl_ms=60_000, max_hold_ms=50, on_lost=lambda _: lost.append(world.ms)
+        )
+        with pytest.raises(LockLostError, match="cause: max_hold"):
+            async with lock:
+                await world.at(2000)
+    assert lost == [1050]
+
+
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_thread_and_its_callback_may_hang(client, kind):
     told, finish = threading.Event(), threading.Event()
