@@ -234,6 +234,23 @@ func TestObserveFollowsTheLeaders(t *testing.T) {
 	wantError(t, receive(t, ended), context.Canceled)
 }
 
+func TestObserveReportsALeaderOnceThroughARestart(t *testing.T) {
+	t.Parallel()
+	n, leaders := newNode(t), make(chan string, 10)
+	n.run(t, "take", "boss", "--owner", "first", "--ttl", "1h")
+	go tenuretest.NewClient(t, n.socket()).Observe(t.Context(), "boss", func(leader *tenure.Lease) {
+		leaders <- leader.Owner
+	})
+	first := receive(t, leaders)
+	must(t, n.stop())
+	must(t, n.start())
+	time.Sleep(3 * time.Second) // The observer connects again.
+	n.run(t, "take", "boss", "--owner", "second", "--ttl", "1h")
+	if second := receive(t, leaders); first != "first" || second != "second" {
+		t.Fatalf("got the leaders %s and %s", first, second)
+	}
+}
+
 func TestObserveReturnsTheContextsErrorAndCause(t *testing.T) {
 	c, key := begin(t)
 	cause := errors.New("the caller's cause")

@@ -153,6 +153,13 @@ func hold(ctx context.Context, key, meta string, work func(ctx context.Context, 
 
 // observe reports the leader's address at once and after each change; "" means that there is none.
 func observe(ctx context.Context, key string, report func(address string)) error {
+	var last *string // a new stream begins with the present leader, who may be no news
+	reportIfNew := func(address string) {
+		if last == nil || address != *last {
+			last = &address
+			report(address)
+		}
+	}
 	for ; ctx.Err() == nil; time.Sleep(time.Second) {
 		stream, cancel := context.WithCancel(ctx)
 		silence := time.AfterFunc(25*time.Second, cancel) // a node sends a line every 10 s
@@ -161,9 +168,9 @@ func observe(ctx context.Context, key string, report func(address string)) error
 				var r reply
 				_ = json.Unmarshal(bytes.TrimPrefix(lines.Bytes(), []byte("data: ")), &r)
 				if len(r.Leases) > 0 && r.Leases[0] == nil {
-					report("")
+					reportIfNew("")
 				} else if len(r.Leases) > 0 {
-					report(r.Leases[0].Meta)
+					reportIfNew(r.Leases[0].Meta)
 				} else if r.Error != nil {
 					log.Print(r.Error)
 				}

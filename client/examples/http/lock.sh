@@ -85,13 +85,22 @@ hold() {
     return "$code"
 }
 
+# leaders KEY prints the leaders of one stream. It lasts a minute at most, in case its node hangs.
+leaders() {
+    send -fN --max-time 60 --get "$TENURE_HTTP/v1/observe" --data-urlencode "key=$1" |
+        sed -un 's/^data: //p' |
+        jq --unbuffered -r 'select(.leases) | "leader \(.leases[0].meta // "")"'
+}
+
 case ${1-} in
     lock) hold "$2" "" "${@:3}" ;;
     campaign) while hold "${@:2}"; code=$?; ((code == 75)); do :; done; exit "$code" ;;
     observe)
-        while sleep 0.2; do # each stream lasts a minute at most, in case its node hangs
-            send -fN --max-time 60 --get "$TENURE_HTTP/v1/observe" --data-urlencode "key=$2" |
-                sed -un 's/^data: //p' |
-                jq --unbuffered -r 'select(.leases) | "leader \(.leases[0].meta // "")"'
+        last='' # a new stream begins with the present leader, who may be no news
+        while sleep 0.2; do
+            while IFS= read -r line; do
+                [ "$line" = "$last" ] || printf '%s\n' "$line"
+                last=$line
+            done < <(leaders "$2")
         done ;;
 esac

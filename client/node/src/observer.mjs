@@ -36,6 +36,7 @@ export class Observer {
    */
   async *follow(names, signal) {
     let deniedSince = Infinity;
+    let reported; // each new stream begins with the present lease, which may be no change
     const path = `/v1/observe?${new URLSearchParams(names)}`;
     for (let failures = 0; ; await sleep(backoff(1000, failures++, 4000), null, { signal })) {
       try {
@@ -65,7 +66,12 @@ export class Observer {
         for await (const line of createInterface({ input: response }).on("error", () => {})) {
           silence.refresh();
           const event = line.startsWith("data: ") ? JSON.parse(line.slice(6)) : {};
-          if (event.leases) yield (seen.lease = event.leases[0]);
+          if (!event.leases) continue;
+          const [lease] = event.leases;
+          seen.lease = lease;
+          if (summaryOf(lease) === reported) continue;
+          reported = summaryOf(lease);
+          yield lease;
         }
       } catch (error) {
         const { code } = Object(error), now = clockMs();
