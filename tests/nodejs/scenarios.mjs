@@ -394,6 +394,30 @@ await {
     await assert.rejects(lock.release(), overLimit);
   },
 
+  async max_hold_taken() {
+    const lock = await connect({ ttlMs: 3600000 }).acquire("job", { maxHoldMs: 8000 });
+    await take("job");
+    await once(lock.signal, "abort");
+    await assert.rejects(lock.release(), { name: "LeaseLost", cause: "taken" });
+  },
+
+  // Wherever the process is paused, the key is soon free, but not while the holder relies on it.
+  async max_hold_renewals() {
+    const maxHoldMs = 5000, askedAt = performance.now();
+    let renewals = 0;
+    const tenure = connect({ ttlMs: 3600000,
+      urls: await proxy((path) => void (renewals += path === "/v1/renew")) });
+    const lock = await tenure.acquire("job", { maxHoldMs }), grantedAt = performance.now();
+    for (;; await sleep(100)) {
+      const readAt = performance.now(), lease = await tenure.holder("job");
+      if (!lock.isHeld()) break;
+      assert.ok(performance.now() + lease.ms_left >= askedAt + maxHoldMs, "it ends early");
+      assert.ok(readAt + lease.ms_left <= grantedAt + maxHoldMs + 2000, "it ends late");
+    }
+    assert.ok(renewals >= 2 && renewals <= 4, `${renewals} renewals`);
+    await assert.rejects(lock.release(), overLimit);
+  },
+
   async max_hold_in_outage() {
     let isDown = false;
     const tenure = connect({ urls: await proxy(() => isDown ? [503, ""] : undefined) });
@@ -652,10 +676,11 @@ await {
 
   async handle() {
     const tenure = connect(), quit = new AbortController(), first = await tenure.acquire("job");
-    await first[Symbol.asyncDispose]();
-    assert.deepEqual([first.isHeld(), first.signal.aborted], [false, false]);
+    const disposing = first[Symbol.asyncDispose]();
+    assert.deepEqual([first.isHeld(), first.signal.reason?.name], [false, "AbortError"]);
+    await disposing;
     assert.equal(await tenure.holder("job"), null);
-    assert.ok((await tenure.hold("job", ({ signal }) => signal)).aborted);
+    assert.equal((await tenure.hold("job", ({ signal }) => signal)).reason.name, "AbortError");
     const second = await tenure.acquire("job", quit);
     await first.release();
     quit.abort();
@@ -664,6 +689,14 @@ await {
     await take("job");
     await assert.rejects(second.release(), { cause: "taken" });
     await second.release();
+  },
+
+  // The listener's call is the second, so only the program's own call throws.
+  async release_in_listener() {
+    const lock = await connect().acquire("job"), again = Promise.withResolvers();
+    lock.signal.onabort = () => again.resolve(lock.release());
+    await take("job");
+    await Promise.all([assert.rejects(lock.release(), { cause: "taken" }), again.promise]);
   },
 
   async own_ttl() {

@@ -71,7 +71,8 @@ def case_nodejs_failures(name):
     "only_v1", "handle", "own_ttl", "semaphore", "released_by_operator", "error_details",
     "partial_token", "partial_root", "signal_listeners", "expired_tickets", "late_ticket",
     "lone_waiter", "mixed_line", "leaving_line", "roomy_semaphore", "max_hold",
-    "max_hold_blocked", "max_hold_in_outage"])
+    "max_hold_blocked", "max_hold_taken", "max_hold_renewals", "max_hold_in_outage",
+    "release_in_listener"])
 def case_nodejs_programs(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()

@@ -51,7 +51,7 @@ export type HoldOptions = {
 export type Held = {
   /** The fencing token, in decimal digits. Compare tokens as BigInt. */
   token: string;
-  /** Is aborted when the lease is lost, or the caller's signal is. The work must then end. */
+  /** Is aborted by a loss, by the release, and by the caller's signal. The work must then end. */
   signal: AbortSignal;
   /** Asks the clock, so it is right even after the event loop was blocked. */
   isHeld: () => boolean;
@@ -89,10 +89,7 @@ export declare class Tenure {
    */
   hold<T>(key: string, work: (held: Held) => T | PromiseLike<T>, options?: HoldOptions): Promise<T>;
 
-  /**
-   * Waits like `hold`, and returns the lock, which is renewed until it is released.
-   * Releasing it does not abort its signal.
-   */
+  /** Waits like `hold`, and returns the lock, which is renewed until it is released. */
   acquire(key: string, options?: HoldOptions): Promise<Lock>;
 
   /** Returns the key's lease, or null. Throws Unavailable if no node answers within 5 s. */

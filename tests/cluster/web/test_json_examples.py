@@ -160,7 +160,9 @@ def case_json_example_node_imported():
     needs("node")
     with open(os.path.join(EXAMPLES, "../../../docs/node.md"), encoding="utf-8") as page:
         blocks = [part.split("```")[0] for part in page.read().split("```js\n")[1:]]
-    program = "".join(blocks).replace("tenure-client", "./lock.mjs")
+    lines = "".join(blocks).replace("tenure-client", "./lock.mjs").splitlines(keepends=True)
+    program = "".join(line for number, line in enumerate(lines)  # each import only once
+                      if not line.startswith("import ") or line not in lines[:number])
     with Cluster(1, options=HTTP) as cluster, cluster.nodes[0].api() as api:
         ports = free_port(), free_port(), port_of(cluster.nodes[0])
         for number, port in enumerate(ports, 1):
@@ -176,6 +178,8 @@ def case_json_example_node_imported():
             check(example.lines("deploying"), "the page's program runs")
             check(example.lines("reporting") and not api.owner_of("report"),
                   "the page's `await using` runs and releases")
+            check(example.lines("lost:") == [["lost:", "max_hold"]],
+                  "the page's `catch` finds the loss when the block throws too")
             check(example.lines("exporting"), "the page's semaphore runs")
             check(example.lines("leading"), "the page's election runs")
             check(not api.result("describe", key="taken")["waiting"], "a ticket is left")
