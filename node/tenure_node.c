@@ -212,6 +212,7 @@ static bool read_arguments(const char *const *arguments, struct config *out_conf
                                       "supported in an embedded node");
         return false;
     }
+    out_config->shares_memory = true;
     return true;
 }
 

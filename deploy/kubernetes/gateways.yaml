@@ -71,7 +71,6 @@ spec:
             - --join=gateway-0.gateway-peers.$(POD_NAMESPACE).svc:7420,gateway-1.gateway-peers.$(POD_NAMESPACE).svc:7420,gateway-2.gateway-peers.$(POD_NAMESPACE).svc:7420
             - --bootstrap-secret-file=/run/tenure-join/secret
             - --data=/var/lib/tenure/node # the volume's root is root's, and may hold lost+found
-            - --memory=256MiB # the most that the node takes; add it to a memory limit
             - --stop-grace=30s
             - --
           args: [uvicorn, "app:app", --host=0.0.0.0, --workers=2, --timeout-graceful-shutdown=10]

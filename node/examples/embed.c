@@ -4,14 +4,14 @@
  *     tenure cluster secret secret
  *     for n in 1 2 3; do
  *         mkdir -p gateway-$n
- *         ./embed gateway-$n sandbox-1 --advertise 127.0.0.1:750$n --memory 256MiB \
+ *         ./embed gateway-$n sandbox-1 --advertise 127.0.0.1:750$n \
  *             --join 127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503 \
  *             --bootstrap-expect 3 --bootstrap-secret-file secret &
  *     done
  *
  * The options after the sandbox are those of `tenured`. The three copies form one cluster, so one
  * prints GRANTED and two print HELD. Each runs until SIGTERM or Ctrl-C, because the others need its
- * vote. --memory is the node's part of the memory that it shares with this program.
+ * vote.
  *
  * A gateway must not call tenure_cluster_init() when it starts: each copy would make a cluster of
  * its own, and each cluster would grant the sandbox. */

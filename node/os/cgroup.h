@@ -10,8 +10,8 @@ struct cgroup;
 struct cgroup *cgroup_create(void);
 void cgroup_destroy(struct cgroup *cgroup);
 
-/* Returns the lowest limit, in bytes, of the group and of those above it that the process can see.
- * Without a limit, the result is larger than any machine's memory. */
+/* Returns the lowest limit, in bytes, of the group and of those above it. Version 2 does not show
+ * the groups outside a container. Without a limit, the result is larger than any machine's memory. */
 uint64_t cgroup_memory_limit(const struct cgroup *cgroup);
 
 #endif

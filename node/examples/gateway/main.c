@@ -5,7 +5,6 @@
  *
  * DIRECTORY is this gateway's own. It gets the node's data, the node's socket, and turns.sock for
  * users. SANDBOXES is the same for all gateways. A sandbox is stopped IDLE_MS after its last turn.
- * Give the node its part of this process's memory with an option, such as --memory 256MiB.
  *
  * Read the files in this order:
  *

@@ -31,7 +31,9 @@ struct memory_report {
 struct memory_check *memory_check_create(struct context *context);
 void memory_check_destroy(struct memory_check *check);
 
-/* Returns the least of the machine's memory, the control group's limit and the option `memory`. */
+/* Returns what the node may take. That is at most its limit: the machine's memory or the control
+ * group's limit, whichever is less. Within that, the option `memory` decides. Its default is a
+ * quarter of the limit beside a program, and otherwise three quarters of the machine's memory. */
 uint64_t memory_check_find_memory(const struct memory_check *check);
 
 /* Looks at the memory every few seconds, since a limit can change, and logs the start of a warning.
