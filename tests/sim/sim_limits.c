@@ -6,6 +6,7 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/limit.h"
 #include "node/dispatch/dispatch.h"
+#include "node/router/router.h"
 #include "tests/sim/sim.h"
 
 #define PLACES_MAX 6u
@@ -17,11 +18,13 @@
 
 static uint64_t limits_seed;        /* 0: nothing shrinks */
 static uint64_t resubmissions_seen; /* of all nodes */
+static uint64_t blocked_until_ns;   /* by a lost reply */
 
 void sim_limits_begin(const struct sim *sim)
 {
     limits_seed = sim->config.small_limits ? sim->config.seed + 1 : 0;
     resubmissions_seen = 0;
+    blocked_until_ns = 0;
 }
 
 /* Half of the limits keep their value. If all were small, the first on a request's way would shield
@@ -73,8 +76,18 @@ bool sim_limits_is_near_budget(const struct sim *sim)
     return is_near;
 }
 
+void sim_limits_note_lost_reply(const struct sim *sim)
+{
+    if (LIMIT(UNCONFIRMED_MAX) < UNCONFIRMED_MAX) {
+        blocked_until_ns = sim->clock.now_ns + ROUTER_SILENCE_NS_MAX;
+    }
+}
+
 bool sim_limits_have_delayed(const struct sim *sim)
 {
+    if (sim->clock.now_ns < blocked_until_ns) {
+        return true;
+    }
     if (!sim_limits_has_budget()) {
         return false;
     }

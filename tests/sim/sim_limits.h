@@ -21,8 +21,13 @@ bool sim_limits_has_budget(void);
 /* Returns true if the table takes over three quarters of some node's budget. */
 bool sim_limits_is_near_budget(const struct sim *sim);
 
-/* Returns true if the table is near the budget, and a node has sent a write again since the last
- * call. A leader that is short of memory makes writes wait, so nothing need be prompt then. */
+/* Call when a leader's reply to a forwarded write is dropped. That write keeps its number until
+ * its node sends it again, and so stops all of that node's writes if the window is small. */
+void sim_limits_note_lost_reply(const struct sim *sim);
+
+/* Returns true if a small limit may make writes wait, so that nothing need be prompt. That is so
+ * after a lost reply. It is also so if the table is near the budget, and a node has sent a write
+ * again since the last call, as it does for a leader that is short of memory. */
 bool sim_limits_have_delayed(const struct sim *sim);
 
 /* Gives a node that has just started its memory. Most nodes of a run have the same. */
