@@ -25,7 +25,7 @@
 #define PHRASE_OTHER_CLUSTER     "it is of another cluster"
 #define PHRASE_SOCKET_PERMISSION "no permission to open the socket"
 
-/* Begins the last sentence of the warning memory_limit, which only some callers may see. */
-#define PHRASE_LARGEST_NAMESPACE " The largest namespace is "
+/* Begins the last sentence of a warning, which only some callers may see. */
+#define PHRASE_LARGEST_NAMESPACES " Largest namespaces: "
 
 #endif

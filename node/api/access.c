@@ -203,11 +203,12 @@ void access_hide_names(const struct access *access, const struct caller *caller,
 {
     if (!access_may_read(access, caller, (struct slice){0})) {
         fields_cut_text(status, "owner_shared", "");
+        fields_cut_text(status, "warning_memory_limit", PHRASE_LARGEST_NAMESPACES);
+        fields_cut_text(status, "warning_leases_limit", PHRASE_LARGEST_NAMESPACES);
     }
     const char *name = fields_text(status, "memory_largest_namespace");
     if (name[0] != '\0' && !access_may_read(access, caller, slice_text(name))) {
         fields_cut_text(status, "memory_largest_namespace", "");
-        fields_cut_text(status, "warning_memory_limit", PHRASE_LARGEST_NAMESPACE);
     }
 }
 

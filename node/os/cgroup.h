@@ -11,7 +11,8 @@ struct cgroup *cgroup_create(void);
 void cgroup_destroy(struct cgroup *cgroup);
 
 /* Returns the lowest limit, in bytes, of the group and of those above it. Version 2 does not show
- * the groups outside a container. Without a limit, the result is larger than any machine's memory. */
+ * the groups outside a container. Without a limit, the result is larger than any machine's memory.
+ */
 uint64_t cgroup_memory_limit(const struct cgroup *cgroup);
 
 #endif

@@ -74,7 +74,8 @@ def filled(programs, folder, leases, nodes=3):
     try:
         leader = cluster.leader_socket()
         subprocess.run([cluster.tenure, "--socket", leader, "cluster", "set", "leases_max",
-                        str(2 * leases + 1_000_000)], check=True, stdout=subprocess.DEVNULL)
+                        str(2 * leases + 1_000_000), "leases_per_namespace_max", "0"],
+                       check=True, stdout=subprocess.DEVNULL)
         fill(leader, leases)
         wait_for("the table", lambda: all(status(path)["leases_own"] == leases
                                           for path in cluster.sockets()))

@@ -12,7 +12,7 @@
 #include "node/dispatch/memory/memory_gate.h"
 #include "node/dispatch/memory/memory_notices.h"
 
-/* The search for the largest namespace visits every namespace, so its result is kept this long. */
+/* The search for the largest namespaces visits every namespace, so its result is kept this long. */
 #define SEARCH_PAUSE_NS   (100u * NS_PER_MS)
 #define HANDOVER_PAUSE_NS (3 * NS_PER_S)
 #define ONE_KEY_COST_MAX  4096u /* about the most that a command on one key adds */
@@ -52,7 +52,7 @@ static bool leads(const struct memory_control *control);
 static struct memory_gate gate_of(const struct memory_control *control);
 static enum status status_of(struct memory_control *control, const struct memory_gate *gate,
                              const struct op *op, enum memory_verdict verdict);
-static struct slice find_largest(struct memory_control *control, const struct fsm *fsm);
+static void find_largest(struct memory_control *control, const struct fsm *fsm);
 static bool may_forget(struct memory_control *control);
 static void trim_at_expiry(struct memory_control *control, const struct fsm *fsm);
 static void hand_over(struct memory_control *control);
@@ -177,13 +177,11 @@ enum status memory_control_propose(struct memory_control *control, const struct 
 struct slice memory_control_explain(struct memory_control *control)
 {
     struct slice largest = memory_notices_largest(control->notices);
-    if (largest.len == 0) {
-        return slice_text("the voters' memory is full. `tenure doctor` shows the way out");
-    }
     (void)snprintf(control->detail, sizeof control->detail,
-                   "the voters' memory is full, and the namespace %.*s takes the most. Release or "
-                   "purge its leases, or add memory; `tenure doctor` says more",
-                   (int)largest.len, (const char *)largest.base);
+                   "the voters' memory is full. Release leases or add memory; `tenure doctor` says "
+                   "more%s%.*s",
+                   largest.len > 0 ? ". Largest namespaces: " : "", (int)largest.len,
+                   (const char *)largest.base);
     return slice_text(control->detail);
 }
 
@@ -279,10 +277,7 @@ static enum status status_of(struct memory_control *control, const struct memory
     if (verdict == MEMORY_VERDICT_WAIT) {
         return STATUS_BUSY;
     }
-    struct slice largest = find_largest(control, gate->fsm);
-    if (verdict == MEMORY_VERDICT_REFUSE_LARGEST && !slice_equal(op->ns, largest)) {
-        return STATUS_OK;
-    }
+    find_largest(control, gate->fsm);
     /* The proposals under way may take less than their estimate, so they cause no refusal. */
     struct memory_gate applied = *gate;
     applied.used_len = control->plan.used_len;
@@ -291,14 +286,14 @@ static enum status status_of(struct memory_control *control, const struct memory
     return may_fit || memory_gate_makes_room(gate) ? STATUS_BUSY : STATUS_LIMIT;
 }
 
-/* Also tells the peers, before the refusal that names it reaches them. */
-static struct slice find_largest(struct memory_control *control, const struct fsm *fsm)
+/* Also tells the peers, before the refusal that names them reaches these. */
+static void find_largest(struct memory_control *control, const struct fsm *fsm)
 {
     if (view_now_ns(control->view) >= control->search_at_ns) {
         control->search_at_ns = view_now_ns(control->view) + SEARCH_PAUSE_NS;
-        memory_notices_set_largest(control->notices, fsm_memory_held(fsm).largest);
+        struct fsm_held held = fsm_memory_held(fsm);
+        memory_notices_set_largest(control->notices, &held.by_cost);
     }
-    return memory_notices_largest(control->notices);
 }
 
 static bool may_forget(struct memory_control *control)

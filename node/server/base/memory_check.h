@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "fsm/codec/types.h"
+#include "fsm/fsm_memory.h"
 
 struct context;
 struct memory_check;
@@ -24,8 +24,7 @@ struct memory_report {
      * node. */
     bool is_outgrown;
 
-    char largest[NAMESPACE_LEN_MAX + 1]; /* the namespace whose leases cost most, or "" */
-    uint64_t largest_len;
+    struct fsm_held held;
 };
 
 struct memory_check *memory_check_create(struct context *context);
@@ -45,5 +44,10 @@ const struct memory_report *memory_check_report(struct memory_check *check);
 
 /* Returns true if the node cannot give up three quarters of its budget, and then describes that. */
 bool memory_check_warns(struct memory_check *check, char *out_what, size_t what_len);
+
+/* Ends the text in `what` with a sentence that lists the namespaces, each with its size in units
+ * that are called `unit_name`. */
+void memory_check_append_ranking(const struct fsm_ranking *ranking, uint64_t unit,
+                                 const char *unit_name, char *what, size_t what_len);
 
 #endif

@@ -362,7 +362,7 @@ static void add_table_metrics(const struct status_sources *sources, struct field
         {"tenure_memory_budget_bytes", memory->budget_len},
         {"tenure_memory_used_bytes", memory->used_len},
         {"tenure_memory_held_bytes", memory->held_len},
-        {"tenure_memory_largest_bytes", memory->largest_len},
+        {"tenure_memory_largest_bytes", memory->held.by_cost.ranks[0].size},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
@@ -582,8 +582,8 @@ static void add_memory(const struct memory_report *memory, struct fields *out)
     fields_add_u64(out, "memory_used_bytes", memory->used_len);
     fields_add_u64(out, "memory_held_bytes", memory->held_len);
     fields_add_u64(out, "memory_held_percent", memory->percent);
-    fields_add_text(out, "memory_largest_namespace", memory->largest);
-    fields_add_u64(out, "memory_largest_bytes", memory->largest_len);
+    fields_add_text(out, "memory_largest_namespace", memory->held.by_cost.ranks[0].name);
+    fields_add_u64(out, "memory_largest_bytes", memory->held.by_cost.ranks[0].size);
 }
 
 /* Adds the result of the last comparison of the replicas' state digests (hashes of the lease table)

@@ -31,11 +31,12 @@
 #define WHAT_LEN  512u
 #define NAMES_LEN 512u
 
-#define REDIS_REFUSED_NS  (600 * NS_PER_S)    /* how long a refusal by the Redis port is shown */
-#define EXPIRES_SOON_S    (21ull * 24 * 3600) /* tools commonly renew 30 days before the end */
-#define STARVED_NS        (3600 * NS_PER_S)   /* how long starvation is shown after its end */
-#define PORT_FULL_PERCENT 80u /* below the seven eighths at which a crowded port keeps itself */
-#define CERTIFICATE_COUNT 4u
+#define REDIS_REFUSED_NS    (600 * NS_PER_S)    /* how long a refusal by the Redis port is shown */
+#define EXPIRES_SOON_S      (21ull * 24 * 3600) /* tools commonly renew 30 days before the end */
+#define STARVED_NS          (3600 * NS_PER_S)   /* how long starvation is shown after its end */
+#define PORT_FULL_PERCENT   80u /* below the seven eighths at which a crowded port keeps itself */
+#define LEASES_FULL_PERCENT 90u
+#define CERTIFICATE_COUNT   4u
 
 /* The certificates that the operator may provide: a title for each, and its metric. */
 static const char *const certificates[CERTIFICATE_COUNT][2] = {
@@ -69,6 +70,7 @@ static bool detect_ca_certificate(const struct status_sources *sources, char out
 static bool detect_port_certificate(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_voters_fewer(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_memory_limit(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_leases_limit(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_stalled(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_slow(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -128,11 +130,19 @@ static const struct warning warnings[] = {
             "That option sets the number of voters only for a new cluster. Run the command above, "
             "or shorten --bootstrap-expect and --join."),
     WARNING("memory_limit", detect_memory_limit,
-            "Near 90% of the voters' budget the leader refuses new leases in the largest "
-            "namespace, and at 100% in all. If a program leaks leases, stop it, and release them "
-            "or run `tenure purge --namespace NAME`, which ends every lease there. `tenure access "
-            "quota NAME --leases N` limits a namespace. Otherwise raise the memory limit or the "
-            "option `memory` of each voter and standby: see sizing.md."),
+            "From 90% of the voters' budget the leader refuses new leases in large namespaces, and "
+            "at 100% in all. A large namespace need not be the one that grows. If a program leaks "
+            "leases, stop it, and release them or run `tenure purge --namespace NAME`, which ends "
+            "every lease there. `tenure access quota NAME --leases N` limits a namespace. "
+            "Otherwise raise the memory limit or the option `memory` of each voter and standby: "
+            "see sizing.md. Without that option, a node that is embedded or under `tenure run` "
+            "takes a quarter of the memory."),
+    WARNING("leases_limit", detect_leases_limit,
+            "New leases are refused at either limit. If a program leaks leases, stop it, and "
+            "release them or run `tenure purge --namespace NAME`, which ends every lease there. "
+            "Otherwise run `tenure cluster set leases_max N leases_per_namespace_max M`, if the "
+            "memory allows: see sizing.md. With M below N, a leak in one namespace leaves room "
+            "for the others."),
     WARNING("twin", detect_twin,
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
@@ -339,6 +349,32 @@ static bool detect_voters_fewer(const struct status_sources *sources, char out_w
 static bool detect_memory_limit(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     return memory_check_warns(sources->memory_check, out_what, WHAT_LEN);
+}
+
+static bool is_near_limit(uint64_t count, uint64_t limit)
+{
+    return limit != 0 && count * 100 >= limit * LEASES_FULL_PERCENT;
+}
+
+/* A namespace with a quota may be meant to fill it, so only the two settings count. */
+static bool detect_leases_limit(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const struct fsm *fsm = status_counted_table(sources);
+    if (fsm == nullptr) {
+        return false;
+    }
+    const struct settings *settings = fsm_settings(fsm);
+    uint64_t each_max = settings->leases_per_namespace_max;
+    const struct fsm_held *held = &memory_check_report(sources->memory_check)->held;
+    bool is_unprotected = each_max == 0 || each_max >= settings->leases_max;
+    (void)snprintf(out_what, WHAT_LEN,
+                   "The cluster has %" PRIu64 " leases. `leases_max` is %" PRIu64
+                   ", and `leases_per_namespace_max` is %" PRIu64 "%s.",
+                   held->lease_count, settings->leases_max, each_max,
+                   is_unprotected ? ", so one namespace can take them all" : "");
+    memory_check_append_ranking(&held->by_count, 1, "leases", out_what, WHAT_LEN);
+    return is_near_limit(held->lease_count, settings->leases_max) ||
+           is_near_limit(held->most_without_quota, each_max);
 }
 
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN])

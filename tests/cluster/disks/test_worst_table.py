@@ -140,7 +140,7 @@ def case_worst_table(rounds):
         step, saved = Steps(cluster), os.path.join(cluster.folder, "saved")
         cluster.found()
         for name, value in (("voters", 1), ("leases_max", rounds), ("tombstones_max", rounds),
-                            ("tombstone_retention_ms", DAY_MS)):
+                            ("leases_per_namespace_max", 0), ("tombstone_retention_ms", DAY_MS)):
             command(cluster, first, "cluster", "set", name, str(value))
         with step("fill"):
             take_each(first, range(rounds, 2 * rounds), ttl_ms=10)

@@ -139,5 +139,5 @@ def case_memory_two_small_voters(kinds):
                    leak.step_count * Leak.BATCH * len(META) > SMALL_BUDGET_LEN, "a refusal")
         scene.stop(leak)
         check(leak.refusals, "the table has outgrown the budget of the majority")
-        check("namespace leak" in leak.refusals[0].text, f"no name in {leak.refusals[0]}")
+        check("Largest namespaces: leak" in leak.refusals[0].text, f"no name in {leak.refusals[0]}")
         cluster.digests()

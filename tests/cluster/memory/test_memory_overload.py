@@ -93,18 +93,6 @@ def purge(cluster: Cluster, scene: Scene) -> None:
                                    "--deadline", "1m", deadline_s=HANG_S)[0] == 0, "a purge")
 
 
-def spare_other_namespaces(cluster: Cluster) -> bool:
-    """Returns true if the leak has reached `leases_max` before the budget. That stops all
-    namespaces, so this sets a limit for each, as the manual advises."""
-    with cluster.leader(HANG_S).api(HANG_S) as api:
-        leases_max = call(api, "cluster_settings")["fields"]["leases_max"]
-        if api.status()["leases_own"] < leases_max - Leak.BATCH:
-            return False
-        call(api, "cluster_set", settings={"leases_max": 2 * leases_max,
-                                           "leases_per_namespace_max": leases_max})
-        return True
-
-
 def play(cluster: LimitedCluster, load: str) -> str:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
@@ -124,7 +112,6 @@ def play(cluster: LimitedCluster, load: str) -> str:
     with scene_of(check_all) as scene:
         scene.start(*bystanders, leak)
         scene.wait(lambda: leak.refusals, "the leak is refused", FILL_S)
-        has_reached_leases_max = spare_other_namespaces(cluster)
         scene.start(*others)
         scene.wait(lambda: not others or any(other.step_count for other in others), "the load runs")
         wait_for_bystanders()
@@ -152,8 +139,6 @@ def play(cluster: LimitedCluster, load: str) -> str:
     check_all()
     cluster.digests()
     figure = f"refused at {full['leases_own']} leases, a table of {full['table_bytes'] >> 20} MiB"
-    if has_reached_leases_max:
-        pytest.xfail(f"a leak that reaches leases_max stops new locks in all namespaces: {figure}")
     check(not any(bystander.refusals for bystander in bystanders), "another namespace was refused")
     return figure
 

@@ -11,7 +11,7 @@ from memory_limits import MIB, limited_cluster
 from memory_loads import HOUR_MS, META, call_all, expect, key_of, owner_of
 
 BATCH = 500
-RECORDS_MAX = 1_000_000  # the default of `leases_max` and of `tombstones_max`
+RECORDS_MAX = 1_000_000  # the default of `leases_per_namespace_max` and of `tombstones_max`
 # The parts of leases and of tombstones in a table, and the length of the leases' metadata.
 TABLES = {
     "leases": (1, 0, 0),

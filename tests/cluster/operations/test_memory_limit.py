@@ -1,16 +1,20 @@
 """A node finds its memory, shows the share of its budget, and warns with a way out."""
 import contextlib
 import http.client
+import os
 import pathlib
 import socket
 import subprocess
+import sys
 
 import pytest
 
 from access_bed import basic
 from harness import Cluster, Skip, check, free_port, wait_until
-from leaks import LEAK, SMALL, leak_to, leak_until_refused
+from leaks import HOUR_MS, LEAK, SMALL, leak_to, leak_until_refused
+from memory_limits import Cgroup, is_sanitized
 from node_reports import lines_of, metric, wait_for_problems
+from run_command import Run, shell
 
 MIB = 1 << 20
 V1 = "memory.limit_in_bytes"
@@ -19,6 +23,8 @@ LAYOUTS = {
     "v2_container": ("0::/", "memory.max", {}),
     "v2_nested": ("0::/a/b/c", "a/memory.max",
                   {"a/b/memory.max": 4000 * MIB, "a/b/c/memory.max": "max", "c/memory.max": MIB}),
+    "v2_high": ("0::/a/b", "a/memory.high",
+                {"a/memory.max": 4000 * MIB, "a/b/memory.high": "max"}),
     "v1_container": ("4:memory:/docker/id\n0::/", f"memory/{V1}", {}),
     "v1_nested": ("5:cpu:/\n4:memory:/docker/id/a/b\n0::/", f"memory/a/{V1}",
                   {f"memory/{V1}": 4000 * MIB, f"memory/a/b/{V1}": 2 ** 63 - 4096}),
@@ -62,6 +68,95 @@ def case_memory_limit_raised(layout):
         limit.write_text(str(400 * MIB))
         wait_until(lambda: metric(node, "memory_budget_bytes") == 336 * MIB, "the new budget",
                    pause_s=0.1)
+
+
+def case_memory_limit_of_a_hidden_parent():
+    with Cluster(1, ready=False) as cluster:
+        [node] = cluster.nodes
+        limit = show_limit(node, "v1_container")
+        limit.write_text(str(2 ** 63 - 4096))
+        limit.with_name("memory.stat").write_text(
+            f"rss {MIB}\nhierarchical_memory_limit {200 * MIB}\nhierarchical_memsw_limit {MIB}\n")
+        cluster.start()
+        check(node.status()["memory_bytes"] == 200 * MIB, node.status())
+
+
+@pytest.mark.parametrize(("program", "quarters"), [("tenured", 3), ("embedded_node", 1)])
+def case_memory_of_a_machine_without_a_limit(program, quarters):
+    machine = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE")
+    with Cluster(1, ready=False, program=program) as cluster:
+        [node] = cluster.nodes
+        show_limit(node, "v2_container").write_text("max")
+        cluster.start()
+        check(node.status()["memory_bytes"] == machine // 4 * quarters, node.status())
+
+
+@pytest.mark.parametrize(("limit_mib", "option", "memory_mib"),
+                         [(512, "0B", 128), (32, "0B", 16), (512, "400MiB", 400)])
+def case_memory_under_run(limit_mib, option, memory_mib):
+    """The node leaves three quarters to the command, unless the option says otherwise."""
+    with Cluster(1, ready=False) as cluster:
+        [node] = cluster.nodes
+        limit = show_limit(node, "v2_container")
+        for name in limit.name, V1:  # tenured is a child, and learns of this machine's version
+            limit.with_name(name).write_text(str(limit_mib * MIB))
+        prefix, node.prefix = node.prefix, []
+        options = [] if option == "0B" else ["--memory", option]
+        Run(node, shell("cat"), prefix=prefix, options=options)
+        status = wait_until(node.status, "the node answers")
+        check(status["memory_bytes"] == memory_mib * MIB, status)
+
+
+def case_memory_leak_spares_the_command_of_run():
+    """A program of 300 MiB shares a real control group of 512 MiB with a node."""
+    program = "import sys; kept = b'x' * (300 << 20); print('filled', flush=True); sys.stdin.read()"
+    with contextlib.ExitStack() as undo:
+        try:
+            cgroup = Cgroup(f"tenure-test-{os.getpid()}-run", 512)
+        except OSError:
+            raise Skip("needs root, to make a control group") from None
+        undo.callback(cgroup.remove)
+        cluster = undo.enter_context(Cluster(1, ["--voters=1"], ready=False))
+        [node] = cluster.nodes
+        if is_sanitized(cluster.program("tenured")):
+            raise Skip("a sanitizer keeps freed memory")
+        run = Run(node, [sys.executable, "-c", program], prefix=cgroup.command_prefix())
+        undo.callback(run.code)  # the group can be removed only once the program has ended
+        run.node_pid()
+        check(cluster.cli(node, "cluster", "init")[0] == 0, "no cluster")
+        run.prints("filled")
+        leak_until_refused(node)
+        check(cgroup.count_kills() == 0 and run.code() == 0, "the program was killed")
+
+
+def case_memory_default_below_a_stored_table():
+    """A table that has outgrown the quarter opens whole, and the option ends the refusals."""
+    with Cluster(1, ["--voters=1"], ready=False, program="embedded_node") as cluster:
+        [node] = cluster.nodes
+        show_limit(node, "v2_container").write_text(str(64 * MIB))
+        node.options = ["--memory", "64MiB"]
+        cluster.start()
+        leak_to(node, 40)
+        count = node.status()["leases_own"]
+        claim = ("claim", "new", "--owner", "me", "--ttl", "1m")
+
+        def restart_with(*options):
+            node.stop(20)
+            node.options = list(options)
+            cluster.restart(node)
+            cluster.wait_ready([node])
+            check(node.status()["leases_own"] == count, node.status())
+
+        restart_with()
+        code, _, error = cluster.cli(node, *claim)
+        check(code == 3 and "memory is full" in error, f"{code}: {error}")
+        advice = wait_for_problems(cluster, node, ("memory_limit", "budget of 8 MiB"))
+        check("takes a quarter" in advice["memory_limit"], advice)
+        with node.api(30) as api:
+            check(api.result("renew_all", ns=LEAK, owner="leak", ttl_ms=HOUR_MS)["count"] == count,
+                  "the holder keeps its leases")
+        restart_with("--memory", "64MiB")
+        check(cluster.cli(node, *claim)[0] == 0, "the option makes room")
 
 
 def case_memory_option_too_small():
@@ -152,13 +247,14 @@ def case_memory_refusal_names_the_namespace():
         for keys in [key], [key, key + "2"]:
             code, out, error = cluster.cli(node, "claim", *keys, "--namespace", LEAK,
                                            "--owner", "o" * 120, "--ttl", "1m")
-            check(code == 3 and f"namespace {LEAK} takes" in error, f"{code}: {out}{error}")
+            check(code == 3 and f"Largest namespaces: {LEAK}" in error, f"{code}: {out}{error}")
             check("cluster set" not in error, error)
-        leak_until_refused(node, ns="other")
+        for ns in "abcd":  # each leaves a tenth of the room that it has found
+            leak_until_refused(node, ns)
         with socket.create_connection(("127.0.0.1", node.redis_port), 20) as link:
             link.sendall(f"SET {key} {'v' * 100} NX PX 60000\r\n".encode())
             line = link.makefile().readline()
-        check(line.startswith("-TRYAGAIN") and LEAK in line and "says more)" in line, line)
+        check(line.startswith("-TRYAGAIN") and LEAK in line and line.endswith(")\n"), line)
 
 
 def case_memory_status_names_only_a_readable_namespace():
@@ -167,8 +263,9 @@ def case_memory_status_names_only_a_readable_namespace():
     with Cluster(1, options=options, with_api=True) as cluster:
         [node] = cluster.nodes
         leak_to(node, 75)
-        code, _, error = cluster.cli(node, "access", "mode", "enforce")
-        check(code == 0, error)
+        for command in "cluster set leases_max 10", "access mode enforce":
+            code, _, error = cluster.cli(node, *command.split())
+            check(code == 0, error)
         for principal, ns in ("inside", LEAK), ("outside", "other"):
             token_file = cluster.token_file(principal, "read", ns)
             with node.remote(token_file) as api:
@@ -179,4 +276,5 @@ def case_memory_status_names_only_a_readable_namespace():
                 overview = link.getresponse().read().decode()
             for shown in status, overview:
                 check("of the memory budget of 8 MiB." in shown, shown)
+                check("`leases_max` is 10" in shown, shown)
                 check((LEAK in shown) == (ns == LEAK), f"{principal} sees {shown}")

@@ -109,7 +109,33 @@ UNIT_WITH(test_dispatch_memory__largest_namespace_is_refused_first, bed_set_up, 
         assert_true(refused.replied_ns - asked_ns < 100 * SIM_MS);
     }
     assert_true(leak(bed_leader(sim), "other") > 0);
-    assert_in_range(percent_used(sim), 99, 100);
+    assert_in_range(percent_used(sim), 98, 100);
+}
+
+UNIT_WITH(test_dispatch_memory__a_leak_beside_a_larger_namespace_leaves_room, bed_set_up,
+          bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = bed_follower(sim);
+    set_memory(sim, MEMORY_LEN);
+    struct bed_call claim = call_in("steady", PROTO_METHOD_CLAIM, "", "holder");
+    for (unsigned count = 0; percent_used(sim) < 55; count += BULK_COUNT) {
+        assert_int_equal(in_bulk(node, claim, count).status, STATUS_OK);
+    }
+    assert_int_equal(finish(node, call_in("tiny", PROTO_METHOD_TAKE, "one", "me")).status,
+                     STATUS_OK);
+    (void)leak(node, "leak");
+    assert_in_range(percent_used(sim), 95, 96);
+    assert_int_equal(in_bulk(node, call_in("third", PROTO_METHOD_CLAIM, "", "me"), 0).outcome,
+                     OUTCOME_KIND_GRANTED);
+    struct sim_node *nodes[] = {bed_leader(sim), node, &sim->nodes[BED_SPARE]};
+    for (unsigned i = 0; i < 3; i++) {
+        struct bed_call refused = finish(nodes[i], call_in("leak", PROTO_METHOD_TAKE, "new", "me"));
+        assert_int_equal(refused.status, STATUS_LIMIT);
+        assert_non_null(strstr(refused.detail, "steady,leak"));
+        assert_null(strstr(refused.detail, "tiny"));
+        assert_null(strstr(refused.detail, "purge"));
+    }
 }
 
 UNIT_WITH(test_dispatch_memory__holders_go_on_in_a_full_table, bed_set_up, bed_tear_down)

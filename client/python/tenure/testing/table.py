@@ -37,8 +37,8 @@ class Limits:
         permits_per_key_max, tickets_per_key_max, tickets_max: beyond them UNAVAILABLE.
     """
 
-    leases_max: int = 1_000_000
-    leases_per_namespace_max: int | None = None
+    leases_max: int = 1_100_000
+    leases_per_namespace_max: int | None = 1_000_000
     tombstones_max: int = 1_000_000
     tombstone_retention_ms: int = 600_000
     departures_max: int = 1024
