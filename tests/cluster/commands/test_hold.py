@@ -25,11 +25,12 @@ STUBBORN = ("trap 'echo asked' TERM; (trap '' TERM; exec sleep 1000) & echo read
             "while :; do wait; done")
 # Ends with 50 more than the signal that it gets.
 LISTENING = """
-import signal, sys
+import signal, sys, time
 for number in (1, 2, 3, 15):
     signal.signal(number, lambda number, _: sys.exit(50 + number))
 print("ready", flush=True)
-signal.pause()
+while True:  # pause() would miss a signal that comes just before it
+    time.sleep(0.05)
 """
 
 
