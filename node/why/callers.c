@@ -28,10 +28,12 @@ struct record {
     size_t len;
     enum kind kind;
     bool is_logged;
-    bool renews_all; /* a holder whose tokens this node may not have seen */
-    bool is_hidden;  /* a wait for which another record stands */
-    bool has_ticket; /* a wait that the lease table lists */
-    bool is_worker;  /* a holder that belongs to a sandbox pool */
+    bool renews_all;  /* a holder whose tokens this node may not have seen */
+    bool is_hidden;   /* a wait for which another record stands */
+    bool has_ticket;  /* a wait that the lease table lists */
+    bool was_refused; /* a wait of which an attempt has ended without the key */
+    bool has_retried; /* a wait that has gone on after that */
+    bool is_worker;   /* a holder that belongs to a sandbox pool */
     /* A holder that takes leases or has lost one. Others may take its leases without a call at
      * this node, so its `count` may be too high. */
     bool is_contested;
@@ -231,6 +233,7 @@ static struct record *put_wait(struct callers *callers, uint64_t hash, const str
 {
     const struct op *op = &call->request->op;
     struct record *wait = put_record(callers, hash, KIND_WAIT, call, blocked_key);
+    wait->has_retried = wait->was_refused;
     wait->has_ticket =
         op->kind == OP_KIND_ACQUIRE && (call->request->wait_ms > 0 || call->request->stay);
     return wait;
@@ -281,7 +284,10 @@ static void end_attempt(struct callers *callers, const struct seen_call *call,
         op->redis || (op->kind != 0 && call->request->wait_ms == 0 && !call->request->stay);
     bool is_new_owner = polls && wait == nullptr && !is_over;
     if (!is_over) {
-        put_wait(callers, hash, call, outcome->blocked.key)->is_hidden = is_new_owner;
+        wait = put_wait(callers, hash, call, outcome->blocked.key);
+        wait->is_hidden = is_new_owner;
+        wait->was_refused = true;
+        wait->has_retried |= op->kind == 0; /* a read names a waiter only after a refusal */
     } else if (wait == nullptr || wait->count == 0) {
         drop_record(callers, wait);
     }
@@ -291,7 +297,7 @@ static void end_attempt(struct callers *callers, const struct seen_call *call,
     if (polls || is_over) {
         hash = hash_of_poller(callers, call);
         if (is_new_owner) {
-            (void)put_wait(callers, hash, call, slice_text(""));
+            put_wait(callers, hash, call, slice_text(""))->was_refused = true;
         } else {
             drop_record(callers, *find_record(callers, hash));
         }
@@ -489,7 +495,10 @@ static void report_wait(const struct record *wait, struct answer *answer)
                   permit_tags_have(wait->permit_tags, permit_tag(asked->op.keys[0].key));
     /* A ticket stands only in the queues up to the key that refuses it, but waits for all. */
     bool is_listed = !wait->has_ticket || (asked->op.key_count == 1 && wait->count > 0);
-    if (is_asked && is_listed && !wait->is_hidden && answer->contender_count <= LIST_PAGE_MAX) {
+    /* A caller that was refused once may have given up. */
+    bool waits = wait->count > 0 || wait->has_retried;
+    if (is_asked && is_listed && waits && !wait->is_hidden &&
+        answer->contender_count <= LIST_PAGE_MAX) {
         const struct why_row row = row_of(wait, answer->node, answer->now_ns);
         answer_add(answer, &row);
     }

@@ -187,7 +187,8 @@ def case_describe_dashboard():
         with node.api() as api, Wire(node.redis_port) as redis:
             for number in range(2):
                 api.take("lock", ns="redis:0", owner=f"{SECRET}{number}", ttl_ms=HOUR_MS)
-            check(redis.ask("SET", "lock", SECRET, "NX", "PX", "60000") is None, "it is held")
+            for _ in range(2):
+                check(redis.ask("SET", "lock", SECRET, "NX", "PX", "60000") is None, "it is held")
             body = http_get(node, "/api/shares?ns=redis:0&key=lock&why=1")[1]
             check({row["list"] for row in json.loads(body)["why"]} == LISTS, body)
             check(SECRET[:6] not in body, body)
@@ -253,3 +254,19 @@ def case_describe_contended_keys_of_many_namespaces():
                 api.send("claim", ns=ns, key="k", owner="b", ttl_ms=HOUR_MS, wait_ms=50_000,
                          deadline_ms=55_000)
             wait_until(lambda: contended() == namespaces, "each namespace has one contended key")
+
+
+def case_refused_claim_is_no_waiter():
+    """A caller counts as waiting only once it has come again."""
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+
+        def contenders(key):
+            return cluster.cli_json(node, "describe", key, "--why")[1]["contenders"]
+
+        for key, words in ("once", ()), ("waited", ("--wait", "100ms")), ("twice", ()):
+            cluster.cli(node, "claim", key, "--owner", "holder")
+            check(cluster.cli(node, "claim", key, *words)[0] == 1, "the claim was not refused")
+            check(not contenders(key), f"{key}: {contenders(key)}")
+        cluster.cli(node, "claim", "twice")
+        check(len(contenders("twice")) == 1, f"a caller that polls: {contenders('twice')}")

@@ -310,6 +310,7 @@ UNIT_WITH(test_why__brief_locks_displace_no_loss_and_no_waiter, set_up, tear_dow
     call(bed, "a", 1, OUTCOME_KIND_GRANTED, 2);
     end(bed, "k", END_REASON_EXPIRED, 2, 1);
     call(bed, "w", 2, OUTCOME_KIND_HELD, 0);
+    call(bed, "w", 2, OUTCOME_KIND_HELD, 0);
     pass(bed, 1);
     for (uint32_t i = 3; i < 40000; i++) {
         call(bed, "brief", i, OUTCOME_KIND_GRANTED, i);
@@ -332,6 +333,7 @@ UNIT_WITH(test_why__too_many_waiters_are_noted, set_up, tear_down)
     for (uint32_t i = 1; i < 20000; i++) {
         char owner[16];
         (void)snprintf(owner, sizeof owner, "%u", i);
+        call(bed, owner, i, OUTCOME_KIND_HELD, 0);
         call(bed, owner, i, OUTCOME_KIND_HELD, 0);
     }
     const struct why_row *rows = describe(bed, LIST_PAGE_MAX + 1);
