@@ -1,7 +1,8 @@
 /* Runs a command for as long as a lease lasts.
  *
  * The job is the command and its descendants, unless they call setsid(). If the command succeeds,
- * the rest of the job may run on. If it fails or is stopped, the rest is stopped.
+ * the rest of the job may run on. If it fails or is stopped, the rest is stopped. Under `elect`,
+ * each end of the command stops the rest.
  *
  * The command gets its own process group, the terminal if this process had it, and the signals that
  * are sent to this process. A watchdog process (watchdog.h) ends the job with the lease. */

@@ -21,7 +21,7 @@ def await_script(held: Held) -> None:
 @pytest.mark.parametrize("verb, form", [
     ("hold", "echo dump | tee >({} >&2) >/dev/null"), ("hold", "{} >&2 &"),
     ("hold", "set -m; {} >&2 &"), ("hold", "env -i $(env | grep ^TENURE_S) timeout 9 {} >&2 &"),
-    ("elect", "timeout 9 {} >&2 &"), ("teardown", "timeout 9 {} >&2 &")])
+    ("teardown", "timeout 9 {} >&2 &")])
 def case_job_finishes_under_the_key(verb: str, form: str) -> None:
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         code, _, err = run(cluster, cluster.nodes[0], "k", "--ttl", "2s", "--owner", "job", "--",

@@ -36,6 +36,22 @@ SCRIPTS = {
 }
 
 
+@pytest.mark.parametrize("ending", ["exit", "quit", "quit_alone"])
+def case_elect_ends_with_its_command(ending: str) -> None:
+    """A process that the service leaves behind does not keep the lead, nor change the exit code."""
+    left = "echo $$" if ending == "quit_alone" else "sleep 100 & echo $!"
+    script = f"trap 'exit 0' QUIT; {left}; read -r _"
+    with Cluster(1) as cluster, hold(cluster, script, verb="elect") as held, \
+            process_of(held.line()) as pid:
+        if ending == "exit":
+            held.process.stdin.write("\n")
+            held.process.stdin.flush()
+        else:
+            held.process.send_signal(signal.SIGQUIT)
+        check(held.process.wait(20) == 0, f"exit {held.process.returncode}")
+        check_next_holder_is_alone(cluster, pid)
+
+
 @pytest.mark.parametrize("script", SCRIPTS)
 def case_strays_end_after_signal(script: str) -> None:
     with Cluster(1) as cluster, hold(cluster, SCRIPTS[script]) as held, \
