@@ -136,6 +136,7 @@ enum proto_param {
     PROTO_PARAM_WHY,
     PROTO_PARAM_WHY_TOKEN,
     PROTO_PARAM_NEW_ROOT,
+    PROTO_PARAM_ONLY_NEW,
     /* This parameter and those after it describe one key. A request has them at its top level for a
      * single key, or in each element of its array `keys`. */
     PROTO_PARAM_KEY,

@@ -326,6 +326,12 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
         return goes_on;
     }
     queued->unknown.error = TENURE_ERROR_NONE;
+    if (request.only_new && reply->outcomes[0].kind == TENURE_OUTCOME_HELD &&
+        reply->outcomes[0].holder.token == 0) {
+        /* The request has left no ticket. If the owner has one, it may be another process's. */
+        *out_reply = reply;
+        return false;
+    }
     queued->may_have_ticket = request.stay && reply->outcomes[0].kind != TENURE_OUTCOME_GRANTED;
     /* A refusal that comes early is final: the node had no queue to put the caller in. */
     bool ran_out = io->now(io->ctx) - sent_ns >= ms_to_ns(request.wait_ms) / 2;

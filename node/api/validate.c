@@ -42,6 +42,10 @@ enum status request_validate(const struct proto_request *request, struct violati
             st = validate_settings(&request->op, out_violation);
         }
         st = st == STATUS_OK ? validate_wait(request, out_violation) : st;
+        if (st == STATUS_OK && request->only_new && request->op.key_count > 1) {
+            violation_set_text(out_violation, "only_new", "true", "goes with one key");
+            st = STATUS_INVALID;
+        }
     } else if (request->method == PROTO_METHOD_WATCH || request->op.ns.base != nullptr) {
         st = validate_read(request, out_violation); /* a read of leases */
     } else if (request->method == PROTO_METHOD_CLUSTER_INIT) {

@@ -40,6 +40,7 @@ type record struct {
 	Stale       bool    `json:"stale"`
 	Redis       bool    `json:"redis"`
 	Remote      bool    `json:"remote"`
+	OnlyNew     bool    `json:"only_new"`
 	Add         bool    `json:"add"`
 	Value       string  `json:"value"`
 
@@ -230,7 +231,7 @@ func isBefore(a, b *record) bool {
 }
 
 // isRevocable says whether settling may end a lease that this operation was granted.
-func (r *record) isRevocable() bool { return !r.Redis && !r.Remote }
+func (r *record) isRevocable() bool { return !r.Redis && !r.Remote && !r.OnlyNew }
 
 // isSettledAt says whether that process of a node answered UNKNOWN itself, and so has to take a grant
 // back. After a hang-up it may have written the whole reply, and after a restart it knows of none.

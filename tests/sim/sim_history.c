@@ -31,6 +31,7 @@ void sim_history_said(struct sim *sim, const struct sim_said *said)
         return;
     }
     put_asked(out, said);
+    (void)fputs(said->request->only_new ? ",\"only_new\":true" : "", out);
     (void)fprintf(out, ",\"call_ns\":%" PRIu64 ",\"return_ns\":%" PRIu64, said->called_ns,
                   sim->clock.now_ns);
     if (said->error != API_ERROR_NONE) {

@@ -214,6 +214,7 @@ static struct sim_job *job_create(struct client *client)
     job->node = client->node;
     job->ttl_ms = LEASE_MS_MIN + rng_below(rng, LEASE_MS_SPREAD);
     job->fair = !rng_chance(rng, 100);
+    job->only_new = queues->job_count % 4 == 0;
     uint64_t dice = rng_below(rng, 100);
     bool flip = rng_chance(rng, 500);
     if (dice < 20) {
@@ -281,6 +282,9 @@ static void make_request(struct client *client)
         bool waits = sim->ending || !rng_chance(&sim->rng, 100);
         request->wait_ms = waits ? WAIT_MS_MIN + rng_below(&sim->rng, WAIT_MS_SPREAD) : 0;
         request->stay = job->fair && waits && (sim->ending || rng_chance(&sim->rng, 700));
+        /* The checker knows no refusal by the job's own lease or ticket, so these must not refuse.
+         */
+        request->only_new = job->only_new && waits && !job->in_doubt;
     }
 }
 

@@ -20,7 +20,8 @@ struct sim_job {
     struct permit permits[SIM_JOB_PERMITS_MAX];
     uint32_t permit_count;
     uint64_t ttl_ms;
-    bool fair; /* it uses acquire; otherwise claim */
+    bool fair;     /* it uses acquire; otherwise claim */
+    bool only_new; /* it waits with that flag */
 
     uint64_t asking_ns; /* since when its acquire or claim is unanswered; 0: it has none */
     bool in_doubt;      /* one of those has ended without an outcome, and may still take effect */
