@@ -9,13 +9,6 @@
 
 #include "client/cli/socket_url.h"
 
-/* What interrupt_defer() has set up. Like the signal mask, it belongs to the process. */
-static struct {
-    int fd; /* -1 while no signal is deferred */
-    void (*cleanup)(void *ctx);
-    void *ctx;
-} deferred = {.fd = -1};
-
 void ending_signals(sigset_t *out_signals)
 {
     static const int numbers[] = {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGALRM, SIGABRT};
@@ -25,49 +18,6 @@ void ending_signals(sigset_t *out_signals)
         if (sigaction(numbers[i], nullptr, &action) == 0 && action.sa_handler != SIG_IGN) {
             (void)sigaddset(out_signals, numbers[i]);
         }
-    }
-}
-
-int interrupt_defer(void (*cleanup)(void *ctx), void *ctx)
-{
-    sigset_t signals;
-    ending_signals(&signals);
-    deferred.fd = signalfd(-1, &signals, SFD_CLOEXEC);
-    deferred.cleanup = cleanup;
-    deferred.ctx = ctx;
-    if (deferred.fd >= 0) {
-        (void)pthread_sigmask(SIG_BLOCK, &signals, nullptr);
-    }
-    return deferred.fd;
-}
-
-void interrupt_resume(void)
-{
-    if (deferred.cleanup != nullptr) {
-        deferred.cleanup(deferred.ctx);
-    }
-    sigset_t signals;
-    ending_signals(&signals);
-    (void)pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
-    (void)close(deferred.fd);
-    deferred.fd = -1;
-}
-
-static bool await_signal(int ms)
-{
-    return poll(&(struct pollfd){.fd = deferred.fd, .events = POLLIN}, 1, ms) > 0;
-}
-
-[[noreturn]] static void end_by_signal(void)
-{
-    interrupt_resume();
-    _exit(EXIT_CODE_UNKNOWN); /* the first process of a container does not die of the signal */
-}
-
-void interrupt_sleep(int ms)
-{
-    if (await_signal(ms)) {
-        end_by_signal();
     }
 }
 
@@ -86,20 +36,23 @@ enum tenure_error call_interruptibly(const struct cli *cli, lease_verb verb,
                                      struct tenure_permit_call ask, struct tenure_reply **out_reply,
                                      struct tenure_failure *out_failure)
 {
-    bool defers = deferred.fd < 0 && is_url(cli->options.socket);
-    if (defers) {
-        (void)interrupt_defer(nullptr, nullptr);
+    sigset_t signals;
+    ending_signals(&signals);
+    int fd = is_url(cli->options.socket) ? signalfd(-1, &signals, SFD_CLOEXEC) : -1;
+    if (fd < 0) {
+        return call(cli->client, verb, &ask, out_reply, out_failure);
     }
-    if (deferred.fd >= 0) {
-        ask.call.cancel_fd = deferred.fd;
-    }
+    (void)pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+    ask.call.cancel_fd = fd;
     enum tenure_error error = call(cli->client, verb, &ask, out_reply, out_failure);
-    if (await_signal(0)) {
+    bool is_signalled = poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 0) > 0;
+    if (is_signalled) {
         tenure_client_destroy(cli->client); /* tries a new connection, if the channel is open */
-        end_by_signal();
     }
-    if (defers) {
-        interrupt_resume();
+    (void)pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
+    if (is_signalled) {
+        _exit(EXIT_CODE_UNKNOWN); /* the first process of a container does not die of the signal */
     }
+    (void)close(fd);
     return error;
 }

@@ -15,7 +15,7 @@ struct inherited_claim {
     struct tenure_outcome *outcomes; /* one for each key; they borrow from the two replies */
     struct tenure_reply *read;       /* the keys' leases before the claim */
     struct tenure_reply *reply;      /* NULL if no key was left to claim */
-    bool is_own;                     /* true if a key was refused here, and not by the node */
+    bool is_own;                     /* true if the owner's own lease or ticket has refused a key */
 };
 
 /* Returns true if the command's owner is one that `hold` has generated, and the command does not

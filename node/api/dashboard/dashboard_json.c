@@ -27,7 +27,7 @@ bool dashboard_hides_holders(struct slice ns)
 
 bool dashboard_is_internal(struct slice ns)
 {
-    return slice_equal(ns, slice_text("tenure.hold")) || slice_equal(ns, slice_text("tenure.run"));
+    return slice_equal(ns, slice_text("tenure.run"));
 }
 
 json_t *dashboard_json_text(struct slice text)

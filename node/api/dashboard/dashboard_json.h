@@ -17,9 +17,8 @@
  * lock's value, and any Redis client that knows the value can release the lock. */
 bool dashboard_hides_holders(struct slice ns);
 
-/* Returns true for the namespaces in which `tenure hold` and `tenure run` keep their own locks. The
- * activity, the plot of grants and the contended keys leave these out, or one `hold` would count
- * several times. */
+/* Returns true for the namespace in which `tenure run` keeps its own locks. The activity, the plot
+ * of grants and the contended keys leave it out. */
 bool dashboard_is_internal(struct slice ns);
 
 /* Returns a JSON string. Bytes that are not valid UTF-8 become U+FFFD. */

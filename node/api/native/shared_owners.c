@@ -32,7 +32,7 @@ void shared_owners_init(struct shared_owners *owners)
 {
     tree_init(&owners->all);
     list_init(&owners->recent);
-    memset(owners->lockers, 0, sizeof owners->lockers);
+    memset(owners->exempt, 0, sizeof owners->exempt);
 }
 
 void shared_owners_deinit(struct shared_owners *owners)
@@ -49,9 +49,9 @@ void shared_owners_see(struct shared_owners *owners, struct slice ns, struct sli
     if (pid == 0) {
         return;
     }
-    size_t slot = slot_of(owners->lockers, SHARED_OWNERS_LOCKERS_MAX, pid);
-    if (owners->lockers[slot] == pid || slice_equal(ns, slice_text("tenure.hold"))) {
-        move_to_front(owners->lockers, slot, pid);
+    size_t slot = slot_of(owners->exempt, SHARED_OWNERS_EXEMPT_MAX, pid);
+    if (owners->exempt[slot] == pid) {
+        move_to_front(owners->exempt, slot, pid);
         return;
     }
     char id[ID_LEN_MAX];
@@ -68,6 +68,13 @@ void shared_owners_see(struct shared_owners *owners, struct slice ns, struct sli
         writer->shared_until_ns = now_ns + SHARED_OWNERS_WINDOW_NS;
     }
     move_to_front(writer->pids, slot, pid);
+}
+
+void shared_owners_exempt(struct shared_owners *owners, int32_t pid)
+{
+    if (pid != 0) {
+        move_to_front(owners->exempt, slot_of(owners->exempt, SHARED_OWNERS_EXEMPT_MAX, pid), pid);
+    }
 }
 
 unsigned shared_owners_count(const struct shared_owners *owners, uint64_t now_ns,

@@ -9,9 +9,7 @@
  * proves that both were alive at the same time. The result is only reported to operators and
  * affects no decision.
  *
- * A process that has written in the namespace `tenure.hold` takes turns with its namesakes by a
- * lock there, as a nested `tenure hold` does. Its writes do not count. Pure; times are monotonic
- * nanoseconds. */
+ * Pure; times are monotonic nanoseconds. */
 #ifndef NODE_API_NATIVE_SHARED_OWNERS_H_
 #define NODE_API_NATIVE_SHARED_OWNERS_H_
 
@@ -25,7 +23,7 @@
 
 #define SHARED_OWNERS_PIDS_MAX 32u /* most recent process ids remembered for each owner */
 
-#define SHARED_OWNERS_LOCKERS_MAX 256u /* most recent processes remembered as taking turns */
+#define SHARED_OWNERS_EXEMPT_MAX 256u /* most recent processes whose writes do not count */
 
 /* How long an owner name is still reported as used by several processes, after their writes last
  * alternated. */
@@ -34,7 +32,7 @@
 struct shared_owners {
     struct tree all;    /* the tracked owners, keyed by owner name and namespace */
     struct list recent; /* the tracked owners in the order of their last write, oldest first */
-    int32_t lockers[SHARED_OWNERS_LOCKERS_MAX]; /* most recent first; 0 in unused slots */
+    int32_t exempt[SHARED_OWNERS_EXEMPT_MAX]; /* most recent first; 0 in unused slots */
 };
 
 void shared_owners_init(struct shared_owners *owners);
@@ -45,6 +43,10 @@ void shared_owners_deinit(struct shared_owners *owners);
  * such as one in another container. */
 void shared_owners_see(struct shared_owners *owners, struct slice ns, struct slice owner,
                        int32_t pid, uint64_t now_ns);
+
+/* Records that process `pid` has asked with `only_new`, as a nested `tenure hold` does. It takes
+ * turns with the other processes of its owner, so its writes do not count from then on. */
+void shared_owners_exempt(struct shared_owners *owners, int32_t pid);
 
 /* Returns the number of owners that several processes share. Sets *out_owner to the one that wrote
  * most recently, or to ""; the string is valid until the next shared_owners_see(). In place of

@@ -15,10 +15,7 @@
 
 #define ARGS_MAX       16u
 #define OUTPUT_LEN_MAX 65536u
-#define TEXT(literal)                                                                              \
-    {                                                                                              \
-        .base = (const uint8_t *)(literal), .len = sizeof(literal) - 1                             \
-    }
+#define TEXT(literal)  {.base = (const uint8_t *)(literal), .len = sizeof(literal) - 1}
 
 /* Where standard output goes. */
 enum sink {
@@ -39,10 +36,7 @@ struct fixture {
     struct ran ran;
 };
 
-#define HOLDER                                                                                     \
-    {                                                                                              \
-        .owner = TEXT("gateway-a"), .state = LEASE_STATE_DEL, .token = 5, .ms_left = 1200          \
-    }
+#define HOLDER {.owner = TEXT("gateway-a"), .state = LEASE_STATE_DEL, .token = 5, .ms_left = 1200}
 #define ANSWER(array)                                                                              \
     {                                                                                              \
         .kind = FAKE_STEP_ANSWER, .reply = {                                                       \
@@ -196,9 +190,9 @@ static void script_error(struct fixture *fixture, enum status status)
 UNIT_WITH(test_cli__each_error_has_its_exit_code, set_up, tear_down)
 {
     struct fixture *fixture = *state;
-    static const int codes[] = {
-        [API_ERROR_INVALID] = 2, [API_ERROR_UNAVAILABLE] = 3,  [API_ERROR_UNKNOWN] = 4,
-        [API_ERROR_DENIED] = 6,  [API_ERROR_INCOMPATIBLE] = 7, [API_ERROR_INTERNAL] = 8};
+    static const int codes[] = {[API_ERROR_INVALID] = 2,      [API_ERROR_UNAVAILABLE] = 3,
+                                [API_ERROR_UNKNOWN] = 4,      [API_ERROR_DENIED] = 6,
+                                [API_ERROR_INCOMPATIBLE] = 7, [API_ERROR_INTERNAL] = 8};
     for (int i = STATUS_OK + 1; i < STATUS_COUNT; i++) {
         enum status status = (enum status)i;
         script_error(fixture, status);
@@ -407,25 +401,6 @@ UNIT_WITH(test_cli__a_holder_has_exit_codes_of_its_own, set_up, tear_down)
     assert_int_equal(RUN(fixture, "hold", "k", "--deadline", "2s", "--", "echo", "x")->code, 124);
 }
 
-/* D18: a key that somebody else got under the same name, just before, is left to end by itself, as
- * that one's command will. */
-UNIT_WITH(test_cli__a_holder_runs_nothing_beside_its_namesake, set_up, tear_down)
-{
-    struct fixture *fixture = *state;
-    static const struct keyed_outcome granted[] = {
-        {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 77, .held_before = true},
-         .position = {.index = 9, .place = 1},
-         .clock_ms = 1000}};
-    const struct fake_step step = ANSWER(granted);
-    fake_node_script(fixture->node, &step, 1);
-    struct ran *ran = RUN(fixture, "hold", "k", "--", "echo", "x");
-    assert_int_equal(ran->code, 121);
-    assert_string_equal(ran->out, "");
-    struct fake_seen seen = fake_node_seen(fixture->node);
-    assert_int_equal(seen.method, PROTO_METHOD_ACQUIRE); /* and no release */
-    assert_int_equal(seen.requests, 1);
-}
-
 /* As after ^Z while it waited: what was granted has ended before anybody here heard of it. */
 UNIT_WITH(test_cli__a_holder_that_hears_too_late_asks_again, set_up, tear_down)
 {
@@ -480,23 +455,15 @@ UNIT_WITH(test_cli__a_holder_looks_for_namesakes_again, set_up, tear_down)
     static const struct lease_view ours = {
         .ns = TEXT("default"), .key = TEXT("k"), .owner = TEXT("me"), .state = LEASE_STATE_OWN};
     static const struct lease_view nobody = {.ns = {0}};
-    static const struct keyed_outcome locked[] = {
-        {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 76}}};
     static const struct keyed_outcome granted[] = {
         {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 77}}};
     static const struct keyed_outcome released[] = {{.outcome = {.kind = OUTCOME_KIND_RELEASED}}};
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}},
-        ANSWER(locked), /* the name lock */
-        {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},      /* the queue */
-        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}}, /* the queue */
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},
-        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}}, /* the queue */
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &ours, .lease_count = 1}},
-        {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}}, /* the queue */
         {.kind = FAKE_STEP_ANSWER, .reply = {.leases = &nobody, .lease_count = 1}},
         ANSWER(granted),
-        ANSWER(released), /* the name lock */
         ANSWER(released),
     };
     fake_node_script(fixture->node, steps, sizeof steps / sizeof steps[0]);

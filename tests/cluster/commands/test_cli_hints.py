@@ -105,15 +105,15 @@ def case_cli_shared_key():
 
 
 def case_cli_missing_role():
-    """The error has the command that helps, also for the lock that any --owner needs."""
+    """The error has the command that helps, and a named hold needs no other rule."""
     with Cluster(1, with_api=True) as cluster:
         remote = types.SimpleNamespace(socket_path=cluster.url(
             token_file=cluster.token_file("workers", "lock", "jobs")))
-        hold = ("k", "--owner", "me", "--namespace", "jobs", "--", "true")
+        hold = ("k", "--namespace", "builds", "--", "true")
         ended = run(cluster, remote, *hold)
-        expect(ended, 126, r"^  tenure access grant workers lock tenure.hold$")
+        expect(ended, 126, r"^  tenure access grant workers lock builds$")
         cluster.cli(cluster.nodes[0], *ended[2].splitlines()[-1].split()[1:])
-        expect(run(cluster, remote, *hold), 0, "GRANTED")
+        expect(run(cluster, remote, "--owner", "me", *hold), 0, "GRANTED")
 
 
 def case_denial_that_root_cannot_help():

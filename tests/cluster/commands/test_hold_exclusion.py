@@ -1,6 +1,5 @@
 """Commands under `hold` and `teardown` never run beside another holder, whatever their owner is."""
 import contextlib
-import hashlib
 import os
 import select
 import signal
@@ -47,7 +46,6 @@ def case_hold_turns(rounds):
                   f"nested: exit {done.returncode}, jobs {done.stdout.split()}: {done.stderr}")
             check_released_together(cluster)
         check_ordinary_lease(cluster)
-        check_dead_locker(cluster)
     return f"{JOBS} jobs, twice"
 
 
@@ -73,34 +71,14 @@ def check_released_together(cluster):
         check(codes == [0] * JOBS, f"under one --owner: exit codes {codes}")
 
 
-def name_lock(key, owner):
-    """Returns the key of the lock that holds of every release take for this key and owner."""
-    parts = (len(part).to_bytes(8, "big") + part.encode() for part in ("default", key, owner))
-    return hashlib.sha256(b"".join(parts)).hexdigest()[:32]
-
-
 def check_ordinary_lease(cluster):
-    """The lock leaves no trace on the key, and is gone while the command runs."""
+    """A named hold leaves no identity on the key."""
     node = cluster.nodes[0]
     with node.api() as api, Held(cluster, node, "plain", "--owner", "ci", "--", "sh", "-c",
                                  WAITING) as held:
         check(held.line() == "ready", "it runs")
-        check(api.owner_of(name_lock("plain", "ci"), ns="tenure.hold") is None, "the lock is left")
         taken = api.take("plain", owner="peer", ttl_ms=1000, identity=b"any")
         check(taken["outcome"] == "GRANTED", f"a take with an identity: {taken}")
-
-
-def check_dead_locker(cluster):
-    """The key is not claimed while another process has the lock, but once that has expired."""
-    node = cluster.nodes[0]
-    with node.api() as api:
-        locked = api.result("claim", key=name_lock("locked", "ci"), ns="tenure.hold", owner="dead",
-                            ttl_ms=500)
-        with Held(cluster, node, "locked", "--owner", "ci", "--wait", "0s", "--", "sh", "-c",
-                  WAITING) as held:
-            check(held.line() == "ready", "it runs")
-            after_ms = api.owner_of("locked")["since_ms"] - locked["clock_ms"]
-            check(after_ms >= 500, f"claimed {after_ms} ms into a lock of 500 ms")
 
 
 def case_teardown_turns():

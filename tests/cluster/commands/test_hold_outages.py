@@ -51,20 +51,6 @@ def case_hold_killed_waiter():
     return f"in again after {took_s:.1f} s"
 
 
-def case_hold_lost_turn():
-    """Of two fair waiters with one owner name, the one that loses its lock leaves the queue."""
-    with one_node() as queues:
-        first = queues.enter("k", "--fair")
-        waiter = queues.queue("k", "--fair", "--owner", "same")
-        locks = ("--namespace", "tenure.hold", "--owner", "namesake")
-        lock = queues.cli("list", *locks[:2])[1].split()[0]
-        queues.cli("take", lock, *locks, "--ttl", "10m")
-        wait_until(lambda: queues.describe("k")["waiting"] == 0, "it has left the queue")
-        leave(first)
-        queues.cli("release", lock, *locks)
-        check(waiter.line().startswith("in "), "it did not ask again")
-
-
 @pytest.mark.silence
 @pytest.mark.parametrize("has_lease", [True, False])
 def case_elect_after_outage(has_lease):

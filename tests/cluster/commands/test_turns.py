@@ -145,7 +145,6 @@ def case_try_after_killed_namesake():
 @pytest.mark.quick
 @pytest.mark.slow
 def case_wait_after_killed_namesake():
-    """A wait that ends before a killed namesake's name lock expires still gets a free key."""
     with one_node() as queues:
         holder = queues.enter("k")
         queues.queue("k", "--owner", "same").process.kill()
@@ -153,130 +152,6 @@ def case_wait_after_killed_namesake():
         check("HELD" in second.process.stderr.readline(), "no refusal")
         leave(holder)
         check(second.line().startswith("in "), "a free key was skipped")
-        leave(second)
-
-
-def name_locks(queues):
-    return queues.cluster.cli_json(queues.node, "list", "--namespace", "tenure.hold")[1]["leases"]
-
-
-@pytest.mark.quick
-@pytest.mark.slow
-def case_teardown_beside_namesake():
-    """A waiting hold and a teardown or elect of its owner run in turn, whichever came first."""
-    with one_node() as queues:
-        same = ("k", "--owner", "same", "--wait", "20s", *WAITS)
-        for verbs in (("hold", "teardown"), ("teardown", "hold"), ("hold", "elect"),
-                      ("elect", "hold")):
-            holder = queues.enter("k")
-            first = queues.start(*same, verb=verbs[0])
-            wait_until(lambda: name_locks(queues), f"{verbs[0]} has the name lock", 5)
-            second = queues.start(*same, verb=verbs[1])
-            check("HELD" in second.process.stderr.readline(), "no refusal")
-            leave(holder)
-            for verb, held in zip(verbs, (first, second)):
-                said = held.line().split()
-                check(said[:1] == ["in"], f"{verb} did not run")
-                token = queues.describe("k")["lease"]["token"]
-                check(token == int(said[1]), f"{verb} lost the key to its namesake")
-                leave(held)
-            queues.check_empty("k")
-
-
-@pytest.mark.quick
-@pytest.mark.slow
-def case_claim_beside_namesake():
-    """A waiting hold and a waiting claim or acquire of one owner do not replace each other."""
-    same = ("--owner", "same", "--wait", "20s")
-
-    def finish_hold(held):
-        said = held.line().split()
-        check(said[:1] == ["in"], "the hold did not run")
-        check(queues.describe("k")["lease"]["token"] == int(said[1]), "the hold lost its lease")
-        leave(held)
-
-    def finish_claim(claim):
-        said = claim.line()
-        check(claim.process.wait(20) == 0 and "held_before" not in said, said)
-        check(f" token={queues.describe('k')['lease']['token']} " in said, "its lease was replaced")
-        queues.cli("release", "k", "--owner", "same")
-
-    with one_node() as queues:
-        for verb in "claim", "acquire":
-            holder, held = queues.enter("k"), queues.queue("k", *same)
-            claim = queues.start("k", *same, verb=verb)
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                claim.process.wait(0.5)
-            leave(holder)
-            finish_hold(held)
-            finish_claim(claim)
-
-            holder, claim = queues.enter("k"), queues.start("k", *same, verb=verb)
-            wait_until(lambda: name_locks(queues), "the claim has its name lock")
-            held = queues.start("k", *same, *WAITS)
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                held.process.wait(0.5)
-            leave(holder)
-            finish_claim(claim)
-            finish_hold(held)
-
-
-@pytest.mark.parametrize("verb", ["claim", "acquire"])
-def case_interrupted_claim_frees_name_lock(verb):
-    with one_node() as queues:
-        queues.cli("claim", "k", "--owner", "holder")
-        claim = queues.start("k", "--owner", "same", "--wait", "20s", verb=verb)
-        wait_until(lambda: "same" in queues.cli("describe", "k", "--why")[1], "it waits")
-        wait_until(lambda: name_locks(queues), "it has its name lock")
-        claim.process.send_signal(signal.SIGTERM)
-        check(claim.process.wait(20) == -signal.SIGTERM, f"exit {claim.process.returncode}")
-        check(not name_locks(queues), "its name lock is left")
-        check(not claim.process.stderr.read(), "it reported the interruption as an error")
-
-
-def case_hold_beside_library_namesake():
-    """A waiter without the name lock is granted the key first, for longer than the hold's TTL."""
-    with one_node() as queues, queues.node.api() as api, ThreadPoolExecutor(1) as thread:
-        holder = queues.enter("k")
-        claim = thread.submit(api.claim, "k", owner="same", ttl_ms=60_000, wait_ms=4000)
-        wait_until(lambda: "same" in queues.cli("describe", "k", "--why")[1], "the claim waits")
-        held = queues.queue("k", "--owner", "same", "--ttl", "1s", command=("--", "echo", "ran"))
-        leave(holder)
-        check(claim.result()["outcome"] == "GRANTED", claim.result())
-        said = held.process.communicate(timeout=20)
-        check((held.process.returncode, said[0]) == (121, ""), f"it ran beside the claim: {said}")
-        lease = queues.describe("k")["lease"]
-        is_intact = lease is not None and lease["token"] == claim.result()["token"]
-    # A strict xfail mark would also hide a failure of the steps above.
-    check(not is_intact, "the limit is gone: expect an intact lease here, and correct cli.md")
-    pytest.xfail("the refused hold has replaced the lease of a library with the same owner")
-
-
-def case_try_beside_paused_namesake():
-    """A try leaves a free key alone if the node would grant its lease to a paused namesake too."""
-    with one_node() as queues:
-        same = ("--owner", "same", "--ttl", "2s")
-        holder, _ = queues.enter("k"), queues.enter("a")
-        queues.queue("k", "--permit", "a=exclusive")
-        queues.queue("k", *same).process.send_signal(signal.SIGSTOP)
-        wait_until(lambda: not name_locks(queues), "its name lock expires")
-        leave(holder)
-        ended = run(queues.cluster, queues.node, "k", *same, "--wait", "0s", "--", "echo", "ran")
-        check(ended[:2] == (121, "") and "same owner name" in ended[2], f"the try gave {ended}")
-
-
-def case_paused_namesake():
-    """The node would grant a paused waiter the lease of a namesake, whose command would end."""
-    with one_node() as queues:
-        same = ("--owner", "same", "--ttl", "2s")
-        holder, paused = queues.enter("k"), queues.queue("k", *same)
-        paused.process.send_signal(signal.SIGSTOP)
-        wait_until(lambda: not name_locks(queues), "its name lock expires")
-        second = queues.start("k", *same, *WAITS)
-        wait_until(lambda: name_locks(queues), "the namesake has the name lock")
-        leave(holder)
-        token = int(second.line().split()[1])
-        check(queues.describe("k")["lease"]["token"] == token, "two were granted the key")
         leave(second)
 
 
