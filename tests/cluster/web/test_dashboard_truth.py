@@ -47,34 +47,34 @@ def case_dashboard_hold_is_one_grant() -> None:
 
 
 def case_dashboard_counts_each_waiter_once() -> None:
-    """Processes with one owner name also wait for each other, in an internal namespace."""
+    """Processes with one owner name count singly while they poll, and once with a ticket."""
     with open_dashboard() as (browser, cluster, node, api), contextlib.ExitStack() as stack:
         def start() -> Held:
             return stack.enter_context(Held(cluster, node, "f", "--fair", "--owner", "X", *WAITS))
 
-        def check_two_wait() -> None:
+        def check_waiting(count: str) -> None:
             cells = "#queue-rows :is(.name, .number)"
-            browser.wait_for_all(cells, ["f", "default", "locked", "2"])
+            browser.wait_for_all(cells, ["f", "default", "locked", count])
             until_s = time.monotonic() + 4  # the page searches twice in that time
             while time.monotonic() < until_s:
-                check((seen := browser.texts(cells)) == ["f", "default", "locked", "2"], seen)
+                check((seen := browser.texts(cells)) == ["f", "default", "locked", count], seen)
                 time.sleep(0.1)
 
         first = start()
         check(first.line().startswith("in "), "the command did not run")
         start()
         start()
-        check_two_wait()
+        check_waiting("2")
 
-        # Another owner gets the key. The next process gets a ticket, and so stops polling.
+        # Another owner gets the key. The two processes then share a ticket, and stop polling.
         api.send("acquire", key="f", owner="Y", ttl_ms=HOUR_MS, wait_ms=55_000, deadline_ms=60_000)
         browser.wait_for("#queue-note", "3 waiting")
         leave(first)
         wait_until(lambda: [share["owner"] for share in json.loads(
             get(node, "/api/shares", ns="default", key="f")[1])["shares"]] == ["X"], "a ticket")
-        polling = json.loads(get(node, "/api/queues", why=1)[1])["queues"]
-        check([row["waiting"] for row in polling] == ["1"], f"without a ticket wait {polling}")
-        check_two_wait()
+        wait_until(lambda: not json.loads(get(node, "/api/queues", why=1)[1])["queues"],
+                   "nobody waits without a ticket", 3)
+        check_waiting("1")
 
 
 def case_dashboard_free_key_is_free() -> None:
