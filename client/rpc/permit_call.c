@@ -351,12 +351,15 @@ static uint64_t longest_wait_ms(const struct queued_call *queued)
     return is_remote ? ticket_ttl_ms(queued->ask->call.ttl_ms) / 2 : WAIT_MS_MAX;
 }
 
-/* Returns true if the node had no room for another ticket. There will be once the queue moves. */
+/* Returns true if the node had no room for another ticket. There will be once the queue moves.
+ * The detail then begins with `tickets` or `tickets_per_key`. Other details may name a namespace.
+ */
 static bool is_queue_full(const struct tenure_failure *failure)
 {
-    return strcmp(failure->status, status_name(STATUS_LIMIT)) == 0 &&
-           (strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS_PER_KEY)) != nullptr ||
-            strstr(failure->message, limit_kind_name(LIMIT_KIND_TICKETS)) != nullptr);
+    struct tenure_failure full;
+    (void)failure_set(&full, STATUS_LIMIT, slice_text(limit_kind_name(LIMIT_KIND_TICKETS)),
+                      nullptr);
+    return strncmp(failure->message, full.message, strlen(full.message)) == 0;
 }
 
 /* Returns true for a failure that a waiter should sit out, such as a restart of its node. */

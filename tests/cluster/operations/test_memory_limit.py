@@ -6,9 +6,11 @@ import pathlib
 import socket
 import subprocess
 import sys
+import threading
 
 import pytest
 
+import tenure
 from access_bed import basic
 from harness import Cluster, Skip, check, free_port, wait_until
 from leaks import HOUR_MS, LEAK, SMALL, leak_to, leak_until_refused
@@ -255,6 +257,28 @@ def case_memory_refusal_names_the_namespace():
             link.sendall(f"SET {key} {'v' * 100} NX PX 60000\r\n".encode())
             line = link.makefile().readline()
         check(line.startswith("-TRYAGAIN") and LEAK in line and line.endswith(")\n"), line)
+
+
+@pytest.mark.timeout(60)
+@pytest.mark.parametrize("waiter", ["command", "python"])
+def case_memory_refusal_is_not_taken_for_a_full_queue(waiter):
+    """A waiter sits out the limit `tickets`, which a namespace may be named like."""
+    with Cluster(1, ["--voters=1", *SMALL]) as cluster:
+        [node] = cluster.nodes
+        names = ("key", "--namespace", LEAK, "--owner")
+        check(cluster.cli(node, "claim", *names, "holder", "--ttl", "1h")[0] == 0, "no holder")
+        leak_to(node, 15, "tickets")
+        leak_until_refused(node)
+        if waiter == "command":
+            code, _, error = cluster.cli(node, "acquire", *names, "me", "--ttl", "1m", "--wait=1h")
+            check(code == 3 and ",tickets" in error, f"{code}: {error}")
+            return
+        release = threading.Timer(1, cluster.cli, (node, "release", *names, "holder"))
+        with (tenure.Client(node.socket_path, namespace=LEAK) as client,
+              pytest.raises(tenure.UnavailableError, match=",tickets")):
+            release.start()
+            client.lock("key", ttl_ms=60_000, meta=b"m" * 1000).acquire()
+        release.join()
 
 
 def case_memory_status_names_only_a_readable_namespace():
