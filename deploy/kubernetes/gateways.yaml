@@ -71,6 +71,7 @@ spec:
             - --join=gateway-0.gateway-peers.$(POD_NAMESPACE).svc:7420,gateway-1.gateway-peers.$(POD_NAMESPACE).svc:7420,gateway-2.gateway-peers.$(POD_NAMESPACE).svc:7420
             - --bootstrap-secret-file=/run/tenure-join/secret
             - --data=/var/lib/tenure/node # the volume's root is root's, and may hold lost+found
+            - --memory=256MiB # without a memory limit, the default is a quarter of the host's
             - --stop-grace=30s
             - --
           args: [uvicorn, "app:app", --host=0.0.0.0, --workers=2, --timeout-graceful-shutdown=10]

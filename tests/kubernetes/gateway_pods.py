@@ -29,6 +29,9 @@ def check_manifests(_headless, for_users, stateful_set, budget):
     assert apart == {"topologyKey": "kubernetes.io/hostname", "labelSelector": gateways["selector"]}
     hook_s = int(container["lifecycle"]["preStop"]["exec"]["command"][1])
     assert f"--stop-grace={pod['terminationGracePeriodSeconds'] - hook_s}s" in container["command"]
+    # A node cannot see a request, and a pod that exceeds its request is the first to be evicted.
+    request_mib = int(container["resources"]["requests"]["memory"].removesuffix("Mi"))
+    assert f"--memory={request_mib // 2}MiB" in container["command"]
 
 
 def get(address, port, path, key=None, status=200):
