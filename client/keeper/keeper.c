@@ -181,15 +181,10 @@ static void stop_and_join(struct tenure_keeper *keeper, unsigned count)
     pooled_conn_move(&keeper->renewals, keeper->client);
 }
 
-/* Converts a CLOCK_BOOTTIME instant to the CLOCK_MONOTONIC time that the condition variable takes.
- * That clock stops during a suspend, so the wait then ends late. */
+/* Converts a CLOCK_BOOTTIME instant to the time that the condition variable takes. */
 static struct timespec condition_time(uint64_t at_ns)
 {
-    struct timespec now;
-    CHECK(clock_gettime(CLOCK_MONOTONIC, &now) == 0);
-    uint64_t ns = (uint64_t)now.tv_nsec + sub_or_zero_u64(at_ns, tenure_now_ns());
-    return (struct timespec){.tv_sec = now.tv_sec + (time_t)(ns / NS_PER_S),
-                             .tv_nsec = (long)(ns % NS_PER_S)};
+    return monotonic_after(sub_or_zero_u64(at_ns, tenure_now_ns()));
 }
 
 bool keeper_stop(struct tenure_keeper *keeper, uint64_t end_ns)

@@ -7,9 +7,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "client/rpc/base/process.h"
+#include "client/rpc/base/sleeper.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/tree.h"
@@ -29,19 +31,24 @@ struct line {
 };
 
 static struct lines *lines_of(struct tenure_client *client);
-static struct line *line_get(struct lines *lines, const struct op *op);
+static struct line *line_get(struct lines *lines, struct slice ns, struct slice key);
+static bool await_turn(struct line_place *place, uint64_t length_ms);
 
-bool line_join(struct tenure_client *client, const struct op *op, struct line_place *out_place)
+bool line_join(struct tenure_client *client, struct slice ns, struct slice key, int cancel_fd,
+               struct line_place *out_place)
 {
     struct lines *lines = lines_of(client_root(client));
     (void)pthread_mutex_lock(&lines->mutex);
-    struct line *line = line_get(lines, op);
-    *out_place = (struct line_place){.lines = lines, .line = line, .turn_fd = -1};
+    struct line *line = line_get(lines, ns, key);
+    *out_place =
+        (struct line_place){.lines = lines, .line = line, .cancel_fd = cancel_fd, .turn_fd = -1};
     list_init(&out_place->link);
-    if (line->front >= LINE_FRONT_MAX) {
+    CHECK(sem_init(&out_place->turn, 0, 0) == 0);
+    bool is_at_front = line->front < LINE_FRONT_MAX;
+    if (!is_at_front && cancel_fd > 0) {
         out_place->turn_fd = eventfd(0, EFD_CLOEXEC);
+        is_at_front = out_place->turn_fd < 0; /* nothing could wake it */
     }
-    bool is_at_front = out_place->turn_fd < 0; /* also if nothing could wake it */
     if (is_at_front) {
         line->front++;
     } else {
@@ -51,14 +58,11 @@ bool line_join(struct tenure_client *client, const struct op *op, struct line_pl
     return is_at_front;
 }
 
-void line_wait(const struct line_place *place, const struct io *io, int cancel_fd,
-               uint64_t until_ns)
+void line_wait(struct line_place *place, const struct io *io, uint64_t until_ns)
 {
-    struct pollfd files[] = {{.fd = place->turn_fd, .events = POLLIN},
-                             {.fd = cancel_fd > 0 ? cancel_fd : -1, .events = POLLIN}};
     uint64_t now_ns;
     while ((now_ns = io->now(io->ctx)) < until_ns &&
-           poll(files, 2, (int)min_u64((until_ns - now_ns) / NS_PER_MS + 1, INT_MAX)) <= 0) {
+           !await_turn(place, min_u64((until_ns - now_ns) / NS_PER_MS + 1, INT_MAX))) {
     }
 }
 
@@ -76,15 +80,15 @@ void line_leave(void *ctx)
     }
     if (line->front < LINE_FRONT_MAX && !list_empty(&line->behind)) {
         line->front++;
-        const struct line_place *next =
-            CONTAINER_OF(list_pop(&line->behind), struct line_place, link);
-        (void)eventfd_write(next->turn_fd, 1);
+        struct line_place *next = CONTAINER_OF(list_pop(&line->behind), struct line_place, link);
+        (void)(next->turn_fd >= 0 ? eventfd_write(next->turn_fd, 1) : sem_post(&next->turn));
     }
     if (line->front == 0) {
         tree_remove(&place->lines->by_hash, &line->node);
         free(line);
     }
     (void)pthread_mutex_unlock(&place->lines->mutex);
+    (void)sem_destroy(&place->turn);
     if (place->turn_fd >= 0) {
         (void)close(place->turn_fd);
     }
@@ -118,10 +122,9 @@ static struct lines *lines_of(struct tenure_client *client)
     return lines;
 }
 
-static struct line *line_get(struct lines *lines, const struct op *op)
+static struct line *line_get(struct lines *lines, struct slice ns, struct slice key)
 {
-    struct slice key = op->keys[0].key;
-    uint64_t hash = hash64(hash64(0, op->ns.base, op->ns.len), key.base, key.len);
+    uint64_t hash = hash64(hash64(0, ns.base, ns.len), key.base, key.len);
     struct tree_node *node = tree_find(&lines->by_hash, slice_from(&hash, sizeof hash));
     if (node != nullptr) {
         return CONTAINER_OF(node, struct line, node);
@@ -131,4 +134,16 @@ static struct line *line_get(struct lines *lines, const struct op *op)
     list_init(&line->behind);
     tree_insert(&lines->by_hash, &line->node, slice_from(&line->hash, sizeof line->hash));
     return line;
+}
+
+/* Sleeps for at most `length_ms`. Returns true if the call has moved up or was cancelled. */
+static bool await_turn(struct line_place *place, uint64_t length_ms)
+{
+    if (place->turn_fd >= 0) {
+        struct pollfd files[] = {{.fd = place->turn_fd, .events = POLLIN},
+                                 {.fd = place->cancel_fd, .events = POLLIN}};
+        return poll(files, 2, (int)length_ms) > 0;
+    }
+    const struct timespec until = monotonic_after(ms_to_ns(length_ms));
+    return sem_clockwait(&place->turn, CLOCK_MONOTONIC, &until) == 0;
 }

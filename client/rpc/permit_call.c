@@ -59,7 +59,7 @@ static enum tenure_error build_request(struct tenure_client *client, enum proto_
                                        struct tenure_failure *out_failure);
 static struct call_timing timing_of(const struct tenure_call *call);
 static void wait_for_turn(struct queued_call *queued, struct tenure_reply **out_reply);
-static bool stand_in_line(struct queued_call *queued, const struct line_place *place,
+static bool stand_in_line(struct queued_call *queued, struct line_place *place,
                           struct tenure_reply **out_reply);
 static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_reply);
 static uint64_t longest_wait_ms(const struct queued_call *queued);
@@ -248,7 +248,9 @@ static struct call_timing timing_of(const struct tenure_call *call)
 static void wait_for_turn(struct queued_call *queued, struct tenure_reply **out_reply)
 {
     struct line_place place;
-    bool is_at_front = line_join(queued->client, &queued->request.op, &place);
+    bool is_at_front =
+        line_join(queued->client, queued->request.op.ns, queued->request.op.keys[0].key,
+                  queued->ask->call.cancel_fd, &place);
     pthread_cleanup_push(line_leave, &place);
     if (is_at_front || stand_in_line(queued, &place, out_reply)) {
         while (ask_in_queue(queued, out_reply)) {
@@ -259,7 +261,7 @@ static void wait_for_turn(struct queued_call *queued, struct tenure_reply **out_
 
 /* Tries once, since the owner may hold the key already, and must not wait behind those that wait
  * for it. If others are in the way, waits in line. Returns as ask_in_queue() does. */
-static bool stand_in_line(struct queued_call *queued, const struct line_place *place,
+static bool stand_in_line(struct queued_call *queued, struct line_place *place,
                           struct tenure_reply **out_reply)
 {
     const struct tenure_call *call = &queued->ask->call;
@@ -285,7 +287,7 @@ static bool stand_in_line(struct queued_call *queued, const struct line_place *p
         tenure_reply_free(reply);
     }
     if (waits) {
-        line_wait(place, queued->client->io, call->cancel_fd, queued->end_ns);
+        line_wait(place, queued->client->io, queued->end_ns);
     }
     return true;
 }

@@ -6,6 +6,10 @@
 
 #include <pthread.h>
 #include <stdint.h>
+#include <time.h>
+
+#include "fsm/base/check.h"
+#include "fsm/base/units.h"
 
 struct sleeper {
     int timer_fd;
@@ -28,5 +32,16 @@ void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns);
 
 /* Calls thread_start(). The simulator replaces this function. */
 bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx);
+
+/* Returns the time `length_ns` from now on CLOCK_MONOTONIC, which condition variables and
+ * semaphores take. That clock stops during a suspend, so their wait then ends late. */
+static inline struct timespec monotonic_after(uint64_t length_ns)
+{
+    struct timespec now;
+    CHECK(clock_gettime(CLOCK_MONOTONIC, &now) == 0);
+    uint64_t ns = (uint64_t)now.tv_nsec + length_ns;
+    return (struct timespec){.tv_sec = now.tv_sec + (time_t)(ns / NS_PER_S),
+                             .tv_nsec = (long)(ns % NS_PER_S)};
+}
 
 #endif
