@@ -168,7 +168,8 @@ static void stop(struct tenure_keeper *keeper)
 
 static bool in_listener(const struct tenure_keeper *keeper)
 {
-    return pthread_equal(pthread_self(), keeper->thread[NOTIFIER_IDX]) != 0;
+    return keeper->thread_count > NOTIFIER_IDX &&
+           pthread_equal(pthread_self(), keeper->thread[NOTIFIER_IDX]) != 0;
 }
 
 /* Stops the keeper and joins its first `count` threads. */
@@ -264,9 +265,10 @@ static void init_condition(pthread_cond_t *condition)
     (void)pthread_condattr_destroy(&attributes);
 }
 
-enum tenure_error tenure_keeper_create(struct tenure_client *client,
+/* Creates a keeper that runs the first `thread_count` of its threads. */
+static enum tenure_error create_keeper(struct tenure_client *client,
                                        const struct tenure_keeper_options *options,
-                                       struct tenure_keeper **out_keeper,
+                                       unsigned thread_count, struct tenure_keeper **out_keeper,
                                        struct tenure_failure *out_failure)
 {
     static void *(*const runs[KEEPER_THREADS])(void *ctx) = {run_renewer, run_watcher,
@@ -284,17 +286,18 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     (void)pthread_mutex_init(&keeper->door, nullptr);
     init_condition(&keeper->changed);
     lease_set_init(&keeper->lease_set);
-    keeper->threads = KEEPER_THREADS;
+    keeper->thread_count = thread_count;
+    keeper->threads = thread_count;
     keeper->due = xcalloc(LEASE_SET_BATCH_MAX, sizeof *keeper->due);
     bool files = sleeper_init(&keeper->renewer_sleeper);
     files = sleeper_init(&keeper->notifier_sleeper) && files;
     files = sleeper_init(&keeper->watcher_sleeper) && files;
     unsigned count = 0;
-    while (files && count < KEEPER_THREADS &&
+    while (files && count < thread_count &&
            sleeper_thread(&keeper->thread[count], runs[count], keeper)) {
         count++;
     }
-    if (count < KEEPER_THREADS) {
+    if (count < thread_count) {
         stop_and_join(keeper, count);
         free_all(keeper);
         return failure_set(out_failure, STATUS_NO_MEMORY,
@@ -302,6 +305,21 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     }
     *out_keeper = keeper;
     return TENURE_ERROR_NONE;
+}
+
+enum tenure_error tenure_keeper_create(struct tenure_client *client,
+                                       const struct tenure_keeper_options *options,
+                                       struct tenure_keeper **out_keeper,
+                                       struct tenure_failure *out_failure)
+{
+    return create_keeper(client, options, KEEPER_THREADS, out_keeper, out_failure);
+}
+
+enum tenure_error keeper_create_for_locks(struct tenure_client *client,
+                                          struct tenure_keeper **out_keeper,
+                                          struct tenure_failure *out_failure)
+{
+    return create_keeper(client, nullptr, 1, out_keeper, out_failure);
 }
 
 /* Stops the keeper's threads and frees the keeper. Does nothing in a forked child, where the lock
@@ -317,7 +335,7 @@ void tenure_keeper_destroy(struct tenure_keeper *keeper)
         keeper->abandoned = true;
         return;
     }
-    stop_and_join(keeper, KEEPER_THREADS);
+    stop_and_join(keeper, keeper->thread_count);
     free_all(keeper);
 }
 

@@ -12,7 +12,7 @@
 
 /* A keeper runs three threads. The renewer sends renewals and waits for the node. The notifier
  * delivers events to the application and never waits for the node. The watcher follows the node's
- * stream of changes, to detect takeovers. */
+ * stream of changes, to detect takeovers. The keeper of a client's locks has only the renewer. */
 #define KEEPER_THREADS 3u
 
 struct tenure_keeper {
@@ -25,6 +25,7 @@ struct tenure_keeper {
     /* Identifies the process that runs the keeper's threads (process_stamp()), to detect a fork. */
     uint64_t process;
     pthread_t thread[KEEPER_THREADS];
+    unsigned thread_count; /* how many of them were started */
     /* The leases that the renewer thread is currently renewing or releasing. The keeper owns this
      * array, so that it stays reachable in a forked child, which has no renewer thread. */
     struct lease_set_entry **due;
@@ -42,6 +43,9 @@ struct tenure_keeper {
      * keeper's threads ends. */
     pthread_cond_t changed;
     struct lease_set lease_set;
+    /* If not 0, the renewer looks at the leases again by this time. A lock sets it, and it outlasts
+     * that lock, so that the following locks need not wake the renewer. */
+    uint64_t alarm_ns;
     /* True while the watcher thread follows the node's stream of changes, which it does only if the
      * keeper has leases. If false, a take or claim must wake that thread. */
     bool watches;
@@ -51,6 +55,11 @@ struct tenure_keeper {
      * callback, then frees the keeper after the callback has returned. */
     bool abandoned;
 };
+
+/* Creates a keeper for the leases of kept_lock.h. It reports no events and watches nothing. */
+enum tenure_error keeper_create_for_locks(struct tenure_client *client,
+                                          struct tenure_keeper **out_keeper,
+                                          struct tenure_failure *out_failure);
 
 /* Lock and unlock the keeper. Application threads use keeper_lock(). The keeper's own threads use
  * keeper_lock_first(), which goes ahead of every caller that arrives later. */

@@ -1,6 +1,6 @@
 /* The renewer thread. In each pass it renews the leases that are due, and releases grants that
- * arrived too late. A pass has one call for each namespace and TTL, and all are in flight together.
- * A call carries only one TTL, because a TTL for each key would need a new log format.
+ * arrived too late. A pass has one call for each namespace, owner and TTL, and all are in flight
+ * together. A call carries only one TTL, because a TTL for each key would need a new log format.
  *
  * For a call of 10,000 leases, the work on the lease set before and after takes milliseconds. It is
  * done in slices, and other threads get the lock in between, so that neither a loss event nor
@@ -98,6 +98,7 @@ static void add_call(struct pass *pass, enum proto_method method,
     struct pipeline_call call = {
         .method = method,
         .call = {.ns = (const char *)batch->entries[0]->ns.base,
+                 .owner = lease_set_lock_owner(batch->entries[0]),
                  .deadline_ms = call_ms(batch->ttl_ms),
                  .ttl_ms = method == PROTO_METHOD_RENEW ? batch->ttl_ms : 0,
                  .reestablish = batch->reestablish,
@@ -206,7 +207,8 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
     struct tenure_keeper *keeper = pass->keeper;
     const struct pipeline_call *done = &calls_of(pass)[idx];
     struct lease_set_entry **leases = keeper->due + (done->call.items - items_of(pass));
-    struct slice owner = slice_text(tenure_client_owner(keeper->client));
+    struct slice owner = slice_text(
+        done->call.owner != nullptr ? done->call.owner : tenure_client_owner(keeper->client));
     keeper_lock_first(keeper);
     uint64_t began_ns = tenure_now_ns();
     uint64_t news_ns = lease_set_news_ns(&keeper->lease_set);
@@ -280,6 +282,10 @@ void keeper_renew(struct tenure_keeper *keeper)
             continue;
         }
         uint64_t at_ns = lease_set_due_ns(&keeper->lease_set);
+        if (keeper->alarm_ns != 0 && keeper->alarm_ns <= tenure_now_ns()) {
+            keeper->alarm_ns = 0;
+        }
+        at_ns = keeper->alarm_ns != 0 ? min_u64(at_ns, keeper->alarm_ns) : at_ns;
         keeper_unlock(keeper);
         sleeper_wait(&keeper->renewer_sleeper, at_ns);
         keeper_lock_first(keeper);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "client/keeper/outcome_map.h"
+#include "client/keeper/release_until.h"
 #include "client/keeper/teardown_claim.h"
 #include "client/lease/lease_set.h"
 #include "client/rpc/base/process.h"
@@ -21,7 +22,6 @@
 /* A failed heartbeat of the teardown marker is retried within the TTL divided by this, as a keeper
  * retries a renewal. */
 #define RETRY_PARTS 20u
-#define PAUSE_NS    (50 * NS_PER_MS) /* pause before repeating a request whose reply was lost */
 
 struct tenure_teardown {
     /* A view of the caller's client (client_init_view()), which keeps one connection to itself from
@@ -100,32 +100,6 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     uint64_t next_ns = held_lease_renew_ns(&teardown->lease, max_u64(at_ns, now_ns));
     uint64_t pause_ns = min_u64(ms_to_ns(teardown->ttl_ms) / RETRY_PARTS, LEASE_SET_RETRY_NS_MAX);
     return error == TENURE_ERROR_NONE ? next_ns : min_u64(next_ns, now_ns + pause_ns);
-}
-
-/* Sends a release, and repeats it until `end_ns` while its reply is lost. That is safe because the
- * item names its token. Once an attempt has ended UNKNOWN, a later error is reported as UNKNOWN
- * too. */
-static enum tenure_error release_until(struct tenure_client *client,
-                                       const struct tenure_call *given, uint64_t end_ns,
-                                       struct tenure_reply **out_reply,
-                                       struct tenure_failure *out_failure)
-{
-    const struct io *io = client->io;
-    struct tenure_call call = *given;
-    for (bool unknown = false;; unknown = true) {
-        struct tenure_failure failure;
-        uint64_t left_ms = sub_or_zero_u64(end_ns, tenure_now_ns()) / NS_PER_MS;
-        call.deadline_ms = min_u64(max_u64(left_ms, DEADLINE_MS_MIN), DEADLINE_MS_MAX);
-        enum tenure_error error = tenure_release(client, &call, out_reply, &failure);
-        if (error == TENURE_ERROR_NONE || !unknown) {
-            *out_failure = failure;
-        }
-        uint64_t again_ns = tenure_now_ns() + PAUSE_NS;
-        if (error != TENURE_ERROR_UNKNOWN || again_ns + ms_to_ns(DEADLINE_MS_MIN) > end_ns) {
-            return out_failure->error;
-        }
-        (void)io->await(io->ctx, -1, 0, again_ns);
-    }
 }
 
 static void release(struct tenure_teardown *teardown)

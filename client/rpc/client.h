@@ -28,6 +28,13 @@ struct client_host {
     void (*on_release)(struct client_host *host); /* the client is being destroyed */
 };
 
+/* The client's end of its locks, which a higher layer implements (lock_set.h). */
+struct client_locks {
+    /* Called in place of the client's destruction. It calls tenure_client_destroy() again once no
+     * lock needs the client. */
+    void (*on_destroy)(struct client_locks *locks);
+};
+
 struct tenure_client {
     const struct io *io;
     /* NULL unless the client comes from tenure_node_client(). */
@@ -38,7 +45,9 @@ struct tenure_client {
     char *owner; /* the configured owner name; NULL if each process generates its own */
     uint64_t deadline_ms;
     _Atomic(struct generated_owner *) made;
-    _Atomic(struct lines *) lines; /* NULL until an acquire waits */
+    _Atomic(struct lines *) lines;        /* NULL until an acquire waits */
+    _Atomic(struct client_locks *) locks; /* NULL until a lock is acquired */
+    atomic_bool has_connected;            /* true once a call has reached a node */
     _Atomic uint32_t last_id;
     _Atomic(struct pooled_conn *) idle[CLIENT_IDLE_MAX];
     /* An idle connection that keeps its large buffers, for reuse by the next call with many keys;
@@ -95,6 +104,12 @@ struct call_timing {
 enum tenure_error client_call(struct tenure_client *client, struct proto_request *request,
                               struct call_timing timing, struct tenure_reply **out_reply,
                               struct tenure_failure *out_failure);
+
+/* Like tenure_acquire(). If `lock_key` is not NULL, the call is for a lock on that key: its owner
+ * has no lease, and it stands in the line of `lock_key`, even if only a permit names that key. */
+enum tenure_error client_acquire(struct tenure_client *client, const struct tenure_permit_call *ask,
+                                 const char *lock_key, struct tenure_reply **out_reply,
+                                 struct tenure_failure *out_failure);
 
 /* Decodes the resume string of a watch or a description, which has two hexadecimal digits for each
  * byte. Returns false if it is malformed, or does not fit `out_bytes`. */

@@ -37,6 +37,7 @@ struct single_request {
 struct queued_call {
     struct tenure_client *client;
     const struct tenure_permit_call *ask;
+    const char *lock_key; /* see client_acquire() */
     struct proto_request request;
     uint64_t deadline_ms; /* how long each request may take beyond its wait */
     uint64_t since_ns;    /* when the wait began */
@@ -72,11 +73,18 @@ enum tenure_error tenure_acquire(struct tenure_client *client, const struct tenu
                                  struct tenure_reply **out_reply,
                                  struct tenure_failure *out_failure)
 {
+    return client_acquire(client, ask, nullptr, out_reply, out_failure);
+}
+
+enum tenure_error client_acquire(struct tenure_client *client, const struct tenure_permit_call *ask,
+                                 const char *lock_key, struct tenure_reply **out_reply,
+                                 struct tenure_failure *out_failure)
+{
     if (ask->call.wait_ms == 0) {
         return call_once(client, PROTO_METHOD_ACQUIRE, ask, out_reply, out_failure);
     }
     struct single_request single;
-    struct queued_call queued = {.client = client, .ask = ask};
+    struct queued_call queued = {.client = client, .ask = ask, .lock_key = lock_key};
     enum tenure_error error =
         build_request(client, PROTO_METHOD_ACQUIRE, ask, &single, out_failure);
     if (error == TENURE_ERROR_NONE) {
@@ -247,10 +255,10 @@ static struct call_timing timing_of(const struct tenure_call *call)
 /* Leaves the result in queued->failure, and in *out_reply if that has no error. */
 static void wait_for_turn(struct queued_call *queued, struct tenure_reply **out_reply)
 {
+    const struct op *op = &queued->request.op;
+    struct slice key = queued->lock_key != nullptr ? slice_text(queued->lock_key) : op->keys[0].key;
     struct line_place place;
-    bool is_at_front =
-        line_join(queued->client, queued->request.op.ns, queued->request.op.keys[0].key,
-                  queued->ask->call.cancel_fd, &place);
+    bool is_at_front = line_join(queued->client, op->ns, key, queued->ask->call.cancel_fd, &place);
     pthread_cleanup_push(line_leave, &place);
     if (is_at_front || stand_in_line(queued, &place, out_reply)) {
         while (ask_in_queue(queued, out_reply)) {
@@ -259,11 +267,15 @@ static void wait_for_turn(struct queued_call *queued, struct tenure_reply **out_
     pthread_cleanup_pop(1);
 }
 
-/* Tries once, since the owner may hold the key already, and must not wait behind those that wait
- * for it. If others are in the way, waits in line. Returns as ask_in_queue() does. */
+/* Waits in line if others are in the way. An owner that may hold the key already tries once first,
+ * since it must not wait behind those that wait for it. Returns as ask_in_queue() does. */
 static bool stand_in_line(struct queued_call *queued, struct line_place *place,
                           struct tenure_reply **out_reply)
 {
+    if (queued->lock_key != nullptr) {
+        line_wait(place, queued->client->io, queued->end_ns);
+        return true;
+    }
     const struct tenure_call *call = &queued->ask->call;
     struct proto_request request = queued->request;
     request.wait_ms = 0;

@@ -36,6 +36,7 @@ tenure_test(rpc/test_watch_stream PURE LIBS tenure-client)
 tenure_test(rpc/test_watch SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_watch_silent PURE LIBS tenure-client)
 tenure_test(keeper/test_teardown SOURCES fake_node.c LIBS tenure-client LABELS threads)
+tenure_test(lock/test_lock_replies SOURCES fake_node.c LIBS tenure-client LABELS threads)
 tenure_test(rpc/test_malformed SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_client SOURCES fake_node.c samples.c LIBS tenure-client
     LABELS threads time_bound)
@@ -45,7 +46,8 @@ tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgCon
 tenure_test(cli/test_doctor SOURCES fake_node.c LIBS tenure-client PkgConfig::JANSSON)
 foreach(test IN ITEMS keeper/test_crowds keeper/test_keeper keeper/test_keeper_hazards
     keeper/test_keeper_latency keeper/test_keeper_permits keeper/test_keeper_release
-    keeper/test_keeper_renew keeper/test_reserve keeper/test_shutdown keeper/test_teardown_claim)
+    keeper/test_keeper_renew keeper/test_reserve keeper/test_shutdown keeper/test_teardown_claim
+    lock/test_lock)
     tenure_test(${test} SOURCES keeper/keeper_bed.c fake_node.c LIBS tenure-client
         LABELS threads)
 endforeach()
@@ -68,4 +70,5 @@ tenure_register(test_manual COMMAND ${Python3_EXECUTABLE}
 tenure_slow(test_cli test_client test_crowds test_dev test_doctor test_examples test_keeper
     test_keeper_hazards test_keeper_latency test_keeper_permits test_keeper_release
     test_lease_set_races test_libtenure test_protocol_message test_reserve test_shutdown
-    test_dials test_keeper_renew test_malformed test_silent_node test_teardown_claim test_watch)
+    test_dials test_keeper_renew test_malformed test_silent_node test_teardown_claim test_watch
+    test_lock test_lock_replies)

@@ -92,8 +92,8 @@ expect "stop of another's" "box-2: left alone, HELD by gateway-b" "$(cat stopped
 [ ! -e touched ] || fail "the command ran on another's sandbox"
 
 # semaphore: of three that run inside each other, the third finds no room; afterwards there is.
-./semaphore jobs 2 './semaphore jobs 2 "./semaphore jobs 2 true"' >said && fail "three got in"
-expect "semaphore" "jobs: 2 of 2 in use, 0 ahead of us" "$(cat said)"
+./semaphore jobs 2 './semaphore jobs 2 "./semaphore jobs 2 true"' 2>said && fail "three got in"
+expect "semaphore" 'the lock "jobs" has no room, or others wait ahead' "$(cat said)"
 ./semaphore jobs 1 true || fail "semaphore: exit $? when all have left"
 
 # elect: the second candidate leads when the first resigns, and queues up again when it is deposed.

@@ -35,6 +35,7 @@ BELOW = {
     "client/rpc/remote": ["client/rpc/base"],
     "client/rpc": ["client/rpc/remote"],
     "client/keeper": ["client/rpc", "client/lease"],
+    "client/lock": ["client/keeper"],
     "client/findings": ["client"],
     "client/stop": ["client/rpc/base"],
     "client/cli": ["client/findings", "fsm/base"],
