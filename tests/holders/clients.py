@@ -14,6 +14,7 @@ from harness import check, leave_out
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 KINDS = ("lock", "fair", "semaphore", "quota", "election", "keeper")
+C_KINDS = (*KINDS[:4], "keeper")
 RUN_ID = os.environ.get("PYTEST_XDIST_TESTRUNUID") or os.urandom(8).hex()
 WORK = ["sh", "-c", 'echo started "$TENURE_TOKEN" $$; exec sleep 600']
 
@@ -153,7 +154,7 @@ def libraries(bed, address, is_quick):
         return Driver(name, kinds, Process(bed, name, [*command, address], environment))
 
     yield command_line(bed, address)
-    yield driver("c", KINDS[:4], f"{os.environ['TENURE_BUILD']}/holder_driver",
+    yield driver("c", C_KINDS, f"{os.environ['TENURE_BUILD']}/holder_driver",
                  LD_LIBRARY_PATH=bed.build)
     for name, command in python_commands(bed, is_quick):
         yield driver(name, KINDS, *command, **python_environment(bed))
@@ -171,7 +172,7 @@ def embedded(bed):
     process = Process(bed, "embedded", node.command(join=None), {"LD_LIBRARY_PATH": bed.build})
     node.process = process.popen
     bed.cluster.wait_ready(deadline_s=HANG_S)
-    return Driver("embedded", KINDS[:4], process)
+    return Driver("embedded", C_KINDS, process)
 
 
 def pool(bed, address):

@@ -1,6 +1,6 @@
-/* The driver of the C library; README.md has its protocol. One keeper renews all holds, and each
- * wait and each release has a thread. With EMBEDDED, its arguments are those of tenured, and it
- * calls that node in process. */
+/* The driver of the C library; README.md has its protocol. The kinds `fair` and `semaphore` are
+ * locks, and one keeper renews the others. Each wait and each release has a thread. With EMBEDDED,
+ * its arguments are those of tenured, and it calls that node in process. */
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
@@ -21,7 +21,9 @@
 #define NS_PER_MS         1000000u
 
 struct hold {
+    struct tenure_client *client;
     struct tenure_keeper *keeper;
+    struct tenure_lock *lock; /* NULL for a keeper's lease */
     char id[64];
     char kind[16];
     char key[64];
@@ -33,6 +35,7 @@ struct hold {
 };
 
 struct driver {
+    struct tenure_client *client;
     struct tenure_keeper *keeper;
     struct hold holds[HOLDS_MAX];
     atomic_uint count;
@@ -55,7 +58,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
     }
 }
 
-/* The library has no plain lock, so this repeats a waiting claim, as a program would. */
+/* The library's locks are all fair, so this repeats a waiting claim, as a program would. */
 static enum tenure_error claim(struct hold *hold, struct tenure_reply **out_reply,
                                struct tenure_failure *out_failure)
 {
@@ -83,17 +86,33 @@ static enum tenure_error claim(struct hold *hold, struct tenure_reply **out_repl
 static enum tenure_error acquire(struct hold *hold, struct tenure_reply **out_reply,
                                  struct tenure_failure *out_failure)
 {
-    bool is_quota = strcmp(hold->kind, "quota") == 0;
-    const struct tenure_permit permits[] = {{.key = hold->key, .limit = is_quota ? 1 : hold->limit},
+    const struct tenure_permit permits[] = {{.key = hold->key, .limit = 1},
                                             {.key = "all", .limit = hold->limit}};
-    size_t permit_count = is_quota ? 2 : 1;
     const struct tenure_permit_call ask = {
         .call = {.ttl_ms = TTL_MS, .wait_ms = hold->wait_ms, .items = &hold->item, .item_count = 1},
         .permits = permits,
-        .permit_count = hold->item.key == hold->id ? permit_count : 0,
+        .permit_count = hold->item.key == hold->id ? 2 : 0,
         .never_reestablish = true,
     };
     return tenure_keeper_acquire(hold->keeper, &ask, out_reply, out_failure);
+}
+
+static void *wait_for_lock(void *ctx)
+{
+    struct hold *hold = ctx;
+    const struct tenure_lock_options options = {
+        .ttl_ms = TTL_MS,
+        .wait_ms = hold->wait_ms,
+        .limit = strcmp(hold->kind, "semaphore") == 0 ? hold->limit : 0};
+    struct tenure_failure failure;
+    if (tenure_lock_acquire(hold->client, hold->key, &options, &hold->lock, &failure) !=
+        TENURE_ERROR_NONE) {
+        (void)printf("failed %s %s: %s\n", hold->id, failure.status, failure.message);
+        return nullptr;
+    }
+    hold->is_in = true;
+    (void)printf("in %s %" PRIu64 "\n", hold->id, tenure_lock_token(hold->lock));
+    return nullptr;
 }
 
 static void *wait_for_hold(void *ctx)
@@ -123,7 +142,9 @@ static void *release_hold(void *ctx)
     const struct tenure_call call = {
         .deadline_ms = hold->release_deadline_ms, .items = &hold->item, .item_count = 1};
     struct tenure_reply *reply = nullptr;
-    if (tenure_keeper_release(hold->keeper, &call, &reply, nullptr) == TENURE_ERROR_NONE) {
+    if (hold->lock != nullptr) {
+        (void)tenure_lock_release(hold->lock, nullptr);
+    } else if (tenure_keeper_release(hold->keeper, &call, &reply, nullptr) == TENURE_ERROR_NONE) {
         tenure_reply_free(reply);
     }
     (void)printf("out %s\n", hold->id);
@@ -155,10 +176,11 @@ static void start_hold(struct driver *driver, const char *order)
     hold->limit = strtoull(order + len, &rest, 10);
     hold->wait_ms = strtoull(rest, nullptr, 10);
     hold->keeper = driver->keeper;
-    bool has_permits = strcmp(hold->kind, "semaphore") == 0 || strcmp(hold->kind, "quota") == 0;
-    hold->item.key = has_permits ? hold->id : hold->key;
+    hold->client = driver->client;
+    hold->item.key = strcmp(hold->kind, "quota") == 0 ? hold->id : hold->key;
     driver->count++;
-    start_thread(wait_for_hold, hold);
+    bool is_lock = strcmp(hold->kind, "fair") == 0 || strcmp(hold->kind, "semaphore") == 0;
+    start_thread(is_lock ? wait_for_lock : wait_for_hold, hold);
 }
 
 /* Returns the hold whose ID is the order's second word. */
@@ -185,9 +207,15 @@ static void check_holds(struct driver *driver)
     char line[HOLDS_MAX * sizeof driver->holds[0].id + 1] = "";
     size_t len = 0;
     for (unsigned i = 0; i < driver->count; i++) {
-        const struct hold *hold = &driver->holds[i];
-        if (hold->is_in && tenure_keeper_holds(driver->keeper, nullptr, hold->item.key)) {
+        struct hold *hold = &driver->holds[i];
+        if (!hold->is_in) {
+            continue;
+        }
+        if (hold->lock != nullptr ? tenure_lock_holds(hold->lock)
+                                  : tenure_keeper_holds(driver->keeper, nullptr, hold->item.key)) {
             len += (size_t)snprintf(line + len, sizeof line - len, " %s", hold->id);
+        } else if (hold->lock != nullptr) { /* which reports a loss only when it is asked */
+            (void)printf("lost %s\n", hold->id);
         }
     }
     (void)printf("holds%s\n", line);
@@ -211,11 +239,11 @@ static struct tenure_client *create_client(const char *const *arguments)
 int main(int argc, char **argv)
 {
     require(argc >= 2);
-    struct driver driver = {0};
-    struct tenure_client *client = create_client((const char *const *)argv + 1);
+    struct driver driver = {.client = create_client((const char *const *)argv + 1)};
     const struct tenure_keeper_options listener = {.on_event = on_event, .ctx = &driver};
     (void)setvbuf(stdout, nullptr, _IOLBF, 0);
-    require(tenure_keeper_create(client, &listener, &driver.keeper, nullptr) == TENURE_ERROR_NONE);
+    require(tenure_keeper_create(driver.client, &listener, &driver.keeper, nullptr) ==
+            TENURE_ERROR_NONE);
     char order[256];
     while (fgets(order, sizeof order, stdin) != nullptr) {
         order[strcspn(order, "\n")] = '\0';

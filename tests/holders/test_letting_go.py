@@ -31,7 +31,7 @@ def endings_of(client, kind):
     yield from ("releases", "releases_lost")
     if kind == "turn" or kind == "keeper" and client.name in ("asyncio", "uvloop"):
         yield "releases_blocked"
-    if kind == "keeper" or client.name in ("c", "embedded"):
+    if kind == "keeper" or client.name in ("c", "embedded") and kind in ("lock", "quota"):
         yield "releases_behind_take"
     elif client.name != "pool" and not client.is_example:
         yield "waits_again"
