@@ -20,6 +20,7 @@ set_target_properties(bench_load bench_sync bench_fsm bench_keeper bench_queue b
 add_executable(crowd_driver crowd/driver.c)
 target_include_directories(crowd_driver PRIVATE ${PROJECT_SOURCE_DIR}/client)
 target_link_libraries(crowd_driver PRIVATE tenure-shared Threads::Threads)
+target_link_options(crowd_driver PRIVATE LINKER:--enable-new-dtags) # or its own path comes first
 set_target_properties(crowd_driver PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 tenure_case(batches LONG 5)

@@ -3,6 +3,7 @@
 
   tests/bench/crowds.py                       every client, shape and fault of the tables
   tests/bench/crowds.py --shapes lines --clients asyncio --lengths 200,2000
+  tests/bench/crowds.py --shapes pace         the locks of C and Go, in turns
   tests/bench/crowds.py --clients c --shapes one_key --faults calm,drops
   tests/bench/crowds.py --against DIR         in turns with the tree that is built in DIR/build/dev
   tests/bench/crowds.py --busy 8 --jobs 2     beside eight processes that only compute
@@ -46,7 +47,7 @@ def parse():
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     for option, default, others in (("clients", "c,threads,asyncio,node,go", "etcd,redis-py"),
-                                    ("shapes", "lines,distinct,one_key", "own_keys"),
+                                    ("shapes", "lines,distinct,one_key", "own_keys,pace"),
                                     ("faults", "calm,killed,restart,drops,resets", "frozen")):
         parser.add_argument(f"--{option}", type=names_of(*f"{default},{others}".split(",")),
                             default=default, help=f"by default {default}; also {others}")
@@ -119,13 +120,26 @@ def run_lines(options: argparse.Namespace, trees: list[str], pool: Executor) -> 
     return missed
 
 
+def run_pace() -> list[str]:
+    """The same for the shape `pace`."""
+    from crowd_pace import COLUMNS, RATIO_MIN, play
+    missed = []
+    print_row(("door", "callers"), COLUMNS, COLUMNS)
+    for door in ("socket", "port"):
+        for callers, figures in play(door).items():
+            print_row((door, str(callers)), COLUMNS, figures.values())
+            if figures["c_over_go"] < RATIO_MIN:
+                missed.append(f"c {door}: with {callers} callers, it is slower than Go")
+    return missed
+
+
 def run_outages(options: argparse.Namespace, trees: list[str], pool: Executor) -> list[str]:
     """The same for the other shapes."""
     from crowd_cell import Cell, missed_counts, missed_times, play
     from crowd_sites import CLIENTS, prepare_peers
     if set(options.clients) - set(CLIENTS):
         prepare_peers(options.etcd, options.redis)
-    shapes = [shape for shape in options.shapes if shape != "lines"]
+    shapes = [shape for shape in options.shapes if shape not in ("lines", "pace")]
     cells = filter(makes_sense, (
         Cell(*names, options.callers, options.round_trip)
         for names in itertools.product(options.clients, shapes, options.faults)))
@@ -158,7 +172,9 @@ def main():
     with computing(options.busy), ProcessPoolExecutor(options.jobs, forking) as pool:
         if "lines" in options.shapes:
             missed += run_lines(options, trees, pool)
-        if set(options.shapes) - {"lines"}:
+        if "pace" in options.shapes:
+            missed += run_pace()
+        if set(options.shapes) - {"lines", "pace"}:
             missed += run_outages(options, trees, pool)
     for text in missed:
         print(f"MISSED {text}")

@@ -42,8 +42,9 @@ class LineSite(contextlib.ExitStack):
         node = cluster.nodes[0]
         self.node_pid = node.process.pid
         self.api = self.enter_context(node.api(HANG_S))
-        address = node.socket_path if door == "socket" else cluster.url(token_file=self.token_file)
-        self.crowd = Crowd(start_driver(self, client, address, [f"http://{http}"]))
+        url = cluster.url(token_file=self.token_file)
+        self.address = node.socket_path if door == "socket" else url
+        self.crowd = Crowd(start_driver(self, client, self.address, [f"http://{http}"]))
 
     def count_writes(self) -> int:
         """Of commands, since one entry of the log may have several."""

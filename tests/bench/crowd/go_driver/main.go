@@ -27,21 +27,23 @@ func keep(client *tenure.Client, key string) {
 	fmt.Println("kept", key)
 }
 
-func call(client *tenure.Client, id, key string) {
+func call(client *tenure.Client, id, key string, holds int) {
 	fmt.Println("asks", id)
-	for {
+	for done := 0; done < holds; {
 		lock, err := client.Lock(context.Background(), key, tenure.Options{TTL: callerTTL})
-		if err == nil {
-			fmt.Println("in", id)
-			if err = lock.Unlock(); err != nil {
-				fmt.Println("error", id, err)
-			}
-			fmt.Println("out", id)
-			return
+		if err != nil {
+			fmt.Println("error", id, err)
+			time.Sleep(pause)
+			continue
 		}
-		fmt.Println("error", id, err)
-		time.Sleep(pause)
+		if done++; done == 1 {
+			fmt.Println("in", id)
+		}
+		if err = lock.Unlock(); err != nil {
+			fmt.Println("error", id, err)
+		}
 	}
+	fmt.Println("out", id)
 }
 
 func main() {
@@ -51,11 +53,12 @@ func main() {
 	}
 	for orders := bufio.NewScanner(os.Stdin); orders.Scan(); {
 		var order, first, second string
-		fmt.Sscan(orders.Text(), &order, &first, &second)
+		holds := 1
+		fmt.Sscan(orders.Text(), &order, &first, &second, &holds)
 		if order == "keep" {
 			keep(client, first)
 		} else {
-			go call(client, first, second)
+			go call(client, first, second, holds)
 		}
 	}
 }
