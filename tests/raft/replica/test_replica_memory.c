@@ -23,6 +23,7 @@ struct scene {
     unsigned leader;
     unsigned follower;
     unsigned first_key;
+    bool omits_meta;
     uint64_t log_len_peaks[3];
 };
 
@@ -76,12 +77,13 @@ static enum status write_keys(struct scene *scene, enum op_kind kind, unsigned k
     for (unsigned i = 0; i < key_count; i++) {
         (void)snprintf(keys[i], KEY_LEN, "%0399u", scene->first_key + i);
         items[i] = (struct key_item){.key = slice_text(keys[i])};
-        if (kind == OP_KIND_CLAIM) {
+        if (kind == OP_KIND_CLAIM && !scene->omits_meta) {
             items[i].meta = slice_from(meta, sizeof meta);
         }
     }
     struct command command = world_take(scene->origin, scene->sequence + 1, "", "a", 3600000);
     command.op.kind = kind;
+    command.op.ttl_ms = kind == OP_KIND_RELEASE ? 0 : command.op.ttl_ms;
     command.op.keys = items;
     command.op.key_count = key_count;
     struct world_call call;
@@ -384,4 +386,46 @@ UNIT(test_replica__renewals_that_copy_much_advance_a_snapshot)
     table_copy_destroy(copy);
     buf_deinit(&expected);
     world_deinit(&scene.world);
+}
+
+/* Returns true if a renew_all of about 1,500 leases completes a snapshot that no turn gets to. */
+static bool renew_all_completes_snapshot(unsigned tombstone_count)
+{
+    struct scene scene;
+    scene_init(&scene, 1, (struct replica_memory){0});
+    scene.omits_meta = true;
+    for (; scene.first_key < tombstone_count + 1500; scene.first_key += BULK_KEYS) {
+        assert_int_equal(write_keys(&scene, OP_KIND_CLAIM, BULK_KEYS), STATUS_OK);
+        if (scene.first_key < tombstone_count) {
+            assert_int_equal(write_keys(&scene, OP_KIND_RELEASE, BULK_KEYS), STATUS_OK);
+        }
+    }
+    struct replica *replica = replica_of(&scene, 0);
+    struct buf expected;
+    buf_init(&expected, SIZE_MAX);
+    snapshot_encode(replica_fsm(replica), &expected);
+    struct table_copy *copy = replica_copy_table(replica);
+    replica->adapter.copies.sliced_ns = UINT64_MAX / 2;
+    assert_int_equal(table_copies_backup_state(&replica->adapter.copies), BACKUP_STATE_NEEDED);
+    assert_null(table_copy_bytes(copy).base);
+
+    assert_int_equal(write_keys(&scene, OP_KIND_RENEW_ALL, 0), STATUS_OK);
+    bool is_complete = table_copy_bytes(copy).base != nullptr;
+    table_copies_complete(&replica->adapter.copies);
+    assert_true(slice_equal(table_copy_bytes(copy), buf_slice(&expected)));
+    table_copy_destroy(copy);
+    buf_deinit(&expected);
+    world_deinit(&scene.world);
+    return is_complete;
+}
+
+UNIT(test_replica__a_renew_all_of_most_records_completes_a_snapshot)
+{
+    assert_true(renew_all_completes_snapshot(0));
+}
+
+/* Encoding all those tombstones at once would stop the node for far longer than the renewal. */
+UNIT(test_replica__a_renew_all_beside_many_tombstones_leaves_a_snapshot_to_its_slices)
+{
+    assert_false(renew_all_completes_snapshot(6000));
 }
