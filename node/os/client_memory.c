@@ -1,6 +1,8 @@
 /* A socket's share is a power of two, so that it seldom changes. */
 #include "node/os/client_memory.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 
 /* The usual send buffer of a client's socket, and about the least that Linux allows. */
@@ -55,7 +57,11 @@ void client_memory_fit_socket(const struct client_memory *memory, int fd, size_t
     }
     *socket_len = memory->socket_len;
     int half = (int)((*socket_len != 0 ? *socket_len : SOCKET_LEN_MAX) / 2); /* Linux doubles it */
-    (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &half, sizeof half);
+    /* TCP's send buffer also holds the bytes that await an acknowledgement, so a small one would
+     * slow a client that reads. What a stalled client leaves in the kernel is unsent. */
+    if (setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &half, sizeof half) != 0) {
+        (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &half, sizeof half); /* a Unix socket */
+    }
 }
 
 static void share_send_buffers(struct client_memory *memory)

@@ -6,7 +6,8 @@
  * message, so the largest message always works.
  *
  * The kernel charges unread output in a socket to the sender's cgroup. The send buffers of all
- * connections therefore share another quarter of `len_max`. */
+ * connections therefore share another quarter of `len_max`. For TCP, that covers only the unsent
+ * bytes: those on their way are bounded by the congestion window. */
 #ifndef NODE_OS_CLIENT_MEMORY_H_
 #define NODE_OS_CLIENT_MEMORY_H_
 
