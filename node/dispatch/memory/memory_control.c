@@ -190,9 +190,10 @@ static void replan(struct memory_control *control, uint64_t memory_len)
     const struct fsm *fsm = replica_fsm(control->replica);
     control->plan = memory_plan_of(memory_len, fsm == nullptr ? 0 : fsm_memory_cost(fsm));
     struct memory_gate gate = gate_of(control);
-    uint64_t half_len = min_u64(control->plan.budget_len, control->cluster_budget_len) / 2;
+    uint64_t share_len =
+        min_u64(control->plan.budget_len, control->cluster_budget_len) / MEMORY_GATE_ROOM_SHARES;
     bool trims = fsm != nullptr && memory_gate_trims_departures(&gate);
-    control->roomy_len = trims ? 0 : sub_or_zero_u64(half_len, control->plan.used_len);
+    control->roomy_len = trims ? 0 : sub_or_zero_u64(share_len, control->plan.used_len);
     replica_set_memory(control->replica, (struct replica_memory){
                                              .tables_len_max = control->plan.budget_len,
                                              .log_len_max = control->plan.log_len_max,

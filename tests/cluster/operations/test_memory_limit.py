@@ -209,17 +209,18 @@ def end_leases_until(node, used_len):
     check(False, "the tombstones do not grow")
 
 
-@pytest.mark.parametrize(("memory", "warns"), [("17MiB", False), ("64MiB", True)])
+@pytest.mark.parametrize(("memory", "warns"), [("18MiB", False), ("64MiB", True)])
 def case_memory_tombstones_warn_only_a_far_smaller_voter(memory, warns):
-    """Tombstones give way at seven eighths of the majority's budget, which may be too late."""
+    """Tombstones give way by the majority's budget, which may be too late."""
     with Cluster(ready=False) as cluster:
         small, *others = cluster.nodes
         small.options = list(SMALL)
         for node in others:
             node.options = ["--memory", memory]
         cluster.start()
-        end_leases_until(others[0], 6.4 * MIB)
-        wait_until(lambda: metric(small, "memory_used_bytes") > 6.2 * MIB, "the voter catches up")
+        leak_to(others[0], 62 * 18 // int(memory.removesuffix("MiB")))  # about 5.6 MiB
+        end_leases_until(others[0], 6.2 * MIB)
+        wait_until(lambda: metric(small, "memory_used_bytes") > 6.1 * MIB, "the voter catches up")
         check(metric(small, "memory_budget_bytes") == 8 * MIB, "its own budget counts")
         warning = small.status().get("warning_memory_limit", "")
         check("does not protect this node" in warning if warns else not warning, warning)

@@ -208,10 +208,9 @@ UNIT_WITH(test_dispatch_memory__a_purge_makes_room, bed_set_up, bed_tear_down)
 }
 
 /* With one owner the tombstones fill the table. With many, each of which keeps a lease, their
- * departures do, and age removes none of those. */
-static void lock_new_keys(struct sim *sim, unsigned owner_count)
+ * departures do, and age removes none of those. Returns the most percent of the budget in use. */
+static uint64_t lock_new_keys(struct sim *sim, unsigned owner_count)
 {
-    set_memory(sim, MEMORY_LEN);
     char owner[NAME_LEN];
     uint64_t peak = 0;
     for (unsigned i = 0; i < 400; i++) {
@@ -225,17 +224,59 @@ static void lock_new_keys(struct sim *sim, unsigned owner_count)
         peak = max_u64(peak, percent_used(sim));
         assert_settings_are_default(sim);
     }
-    assert_in_range(peak, 85, 92);
+    return peak;
 }
 
 UNIT_WITH(test_dispatch_memory__tombstones_give_way, bed_set_up, bed_tear_down)
 {
-    lock_new_keys(*state, 1);
+    set_memory(*state, MEMORY_LEN);
+    assert_in_range(lock_new_keys(*state, 1), 33, 42);
+}
+
+/* Claims keys until they take so many percent of the budget. */
+static void hold_percent(struct sim *sim, uint64_t percent)
+{
+    set_memory(sim, MEMORY_LEN);
+    struct bed_call claim = call_in("held", PROTO_METHOD_CLAIM, "", "holder");
+    for (unsigned count = 0; percent_used(sim) < percent; count += BULK_COUNT) {
+        assert_int_equal(in_bulk(bed_leader(sim), claim, count).status, STATUS_OK);
+    }
+}
+
+UNIT_WITH(test_dispatch_memory__tombstones_get_a_third_of_what_leases_leave, bed_set_up,
+          bed_tear_down)
+{
+    hold_percent(*state, 55);
+    assert_in_range(lock_new_keys(*state, 1), 70, 77);
+}
+
+UNIT_WITH(test_dispatch_memory__tombstones_give_way_before_a_refusal, bed_set_up, bed_tear_down)
+{
+    hold_percent(*state, 80);
+    assert_in_range(lock_new_keys(*state, 1), 85, 92);
+}
+
+UNIT_WITH(test_dispatch_memory__tombstones_within_their_share_stay, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    hold_percent(sim, 55);
+    uint64_t count = 0;
+    while (percent_used(sim) < 67) {
+        (void)in_bulk(bed_leader(sim), bed_call_of(PROTO_METHOD_CLAIM, "", "me"), (unsigned)count);
+        (void)in_bulk(bed_leader(sim), bed_call_of(PROTO_METHOD_RELEASE, "", "me"),
+                      (unsigned)count);
+        count += BULK_COUNT;
+        bed_run(sim, 100);
+        struct fsm_stats stats;
+        fsm_stats(table_of(sim), &stats);
+        assert_int_equal(stats.tombstones, count);
+    }
 }
 
 UNIT_WITH(test_dispatch_memory__departures_give_way, bed_set_up, bed_tear_down)
 {
-    lock_new_keys(*state, 16);
+    set_memory(*state, MEMORY_LEN);
+    assert_in_range(lock_new_keys(*state, 16), 33, 55);
 }
 
 UNIT_WITH(test_dispatch_memory__departures_by_expiry_give_way, bed_set_up, bed_tear_down)
@@ -263,7 +304,7 @@ UNIT_WITH(test_dispatch_memory__records_of_purges_give_way, bed_set_up, bed_tear
         (void)snprintf(ns, sizeof ns, "job-%u", i);
         assert_int_equal(finish(bed_leader(sim), purge_of(ns)).status, STATUS_OK);
     }
-    assert_in_range(percent_used(sim), 50, 89);
+    assert_in_range(percent_used(sim), 20, 42);
 }
 
 /* Fills the table with one owner of the longest name, and returns a renew_all of that owner. */
