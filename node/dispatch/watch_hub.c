@@ -18,6 +18,10 @@
  * expected for this long. */
 #define TAKEOVERS_NS (60u * NS_PER_S)
 
+/* What a watcher that stops reading takes beside its connection and call, however short memory is:
+ * one message, its block of output, and the least send buffer. */
+#define STALLED_WATCH_LEN (18 * KIB)
+
 struct watch_hub {
     struct dispatch_deps deps;
     const struct consistency *consistency;
@@ -27,7 +31,7 @@ struct watch_hub {
     struct watchers *watchers;
     uint64_t watched_ns; /* when a watch was last open or requested */
     uint64_t takeovers_until_ns;
-    size_t counted_len; /* the bytes of the history, as counted in client_memory */
+    size_t counted_len; /* see count_lasting() */
     /* No entry after this one has changed a lease of the local table; 0 before the first entry. So
      * a history that begins later can begin here. */
     uint64_t changed_index;
@@ -35,7 +39,8 @@ struct watch_hub {
 
 static bool is_watched(const struct watch_hub *hub);
 static enum watch_step next_step(struct watch_hub *hub, struct watch_part *out_part);
-static void count_history(struct watch_hub *hub);
+static bool has_room_for_watch(struct watch_hub *hub);
+static void count_lasting(struct watch_hub *hub);
 static void record(struct watch_hub *hub, uint64_t index, const struct changes *changes);
 static void begin_history(struct watch_hub *hub);
 static enum status may_watch(struct watch_hub *hub);
@@ -80,6 +85,9 @@ enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
     }
     if (hub->source->remote && !hub->source->begun) {
         return STATUS_NO_LEADER; /* the leader has not answered yet; the feed now subscribes */
+    }
+    if (!has_room_for_watch(hub)) {
+        return STATUS_OVERLOADED;
     }
     struct watch_position from;
     bool resumes = asked->from.base != nullptr && watch_position_read(asked->from, &from);
@@ -172,7 +180,7 @@ bool watch_hub_turn(struct watch_hub *hub)
         watchers_destroy(hub->watchers);
         hub->watchers = nullptr;
     }
-    count_history(hub);
+    count_lasting(hub);
     return unfinished;
 }
 
@@ -203,12 +211,26 @@ static enum watch_step next_step(struct watch_hub *hub, struct watch_part *out_p
     return watchers_next(hub->watchers, view_now_ns(hub->deps.view), out_part);
 }
 
-static void count_history(struct watch_hub *hub)
+/* A node that has lent its budget has no other room for watchers that stall. */
+static bool has_room_for_watch(struct watch_hub *hub)
 {
+    const struct client_memory *memory = hub->deps.client_memory;
     struct watchers_stats stats;
     watch_hub_stats(hub, &stats);
-    client_memory_recount(hub->deps.client_memory, CLIENT_USE_LASTING, &hub->counted_len,
-                          stats.history_len);
+    count_lasting(hub);
+    return memory->loan_len == 0 ||
+           client_memory_admits_waiter(memory, stats.watchers * STALLED_WATCH_LEN);
+}
+
+/* Counts the history in client_memory, and the part of a loan that is kept for the watchers. */
+static void count_lasting(struct watch_hub *hub)
+{
+    struct client_memory *memory = hub->deps.client_memory;
+    struct watchers_stats stats;
+    watch_hub_stats(hub, &stats);
+    size_t kept_len = min_u64(stats.watchers * STALLED_WATCH_LEN, memory->loan_len);
+    client_memory_recount(memory, CLIENT_USE_LASTING, &hub->counted_len,
+                          stats.history_len + kept_len);
 }
 
 static void record(struct watch_hub *hub, uint64_t index, const struct changes *changes)

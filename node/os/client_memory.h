@@ -5,6 +5,9 @@
  * each use still gets an eighth, so that no use can stop another. A use may exceed its room by one
  * message, so the largest message always works.
  *
+ * A node without a table lends the table's room to what lasts. The bytes that fit in that loan do
+ * not count against `len_max`. The other uses get none of it: they can wait for room.
+ *
  * The kernel charges unread output in a socket to the sender's cgroup. The send buffers of all
  * connections therefore share another quarter of `len_max`. For TCP, that covers only the unsent
  * bytes: those on their way are bounded by the congestion window. */
@@ -33,6 +36,7 @@ enum client_use {
 /* Other modules may read the fields. */
 struct client_memory {
     size_t len_max;
+    size_t loan_len;
     size_t len; /* the sum of `lens` */
     size_t lens[CLIENT_USE_COUNT];
     size_t connection_count;
@@ -41,7 +45,7 @@ struct client_memory {
 
 /* The memory starts without a limit. */
 void client_memory_init(struct client_memory *memory);
-void client_memory_set_limit(struct client_memory *memory, size_t len_max);
+void client_memory_set_limit(struct client_memory *memory, size_t len_max, size_t loan_len);
 
 static inline void client_memory_add(struct client_memory *memory, enum client_use use, size_t len)
 {
@@ -66,7 +70,8 @@ static inline void client_memory_recount(struct client_memory *memory, enum clie
 
 static inline bool client_memory_is_plentiful(const struct client_memory *memory)
 {
-    return memory->len < memory->len_max / 2;
+    size_t lent_len = min_u64(memory->lens[CLIENT_USE_LASTING], memory->loan_len);
+    return memory->len - lent_len < memory->len_max / 2;
 }
 
 static inline bool client_memory_has_room(const struct client_memory *memory, enum client_use use)

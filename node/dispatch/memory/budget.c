@@ -23,6 +23,13 @@ struct memory_plan memory_plan_of(uint64_t memory_len, uint64_t used_len)
     };
 }
 
+struct memory_plan memory_plan_without_table(uint64_t memory_len)
+{
+    struct memory_plan plan = memory_plan_of(memory_len, 0);
+    plan.loan_len = plan.budget_len / 4 * 3; /* `clients_len_max` has the other quarter */
+    return plan;
+}
+
 uint64_t memory_majority_budget(uint64_t *budgets, unsigned count)
 {
     CHECK(count > 0);

@@ -22,9 +22,14 @@ struct memory_plan {
     uint64_t used_len;        /* what these two take now */
     uint64_t log_len_max;     /* for the log's entries in memory */
     uint64_t clients_len_max; /* for all connections, with their requests, replies and watches */
+    uint64_t loan_len;        /* beyond that, only for what lasts (client_memory.h) */
 };
 
 struct memory_plan memory_plan_of(uint64_t memory_len, uint64_t used_len);
+
+/* Returns the plan of a node that has no table and no log, and will get none. It lends its whole
+ * budget to its clients. */
+struct memory_plan memory_plan_without_table(uint64_t memory_len);
 
 /* Returns the largest budget that a majority of the `count` voters has. Sorts `budgets`. */
 uint64_t memory_majority_budget(uint64_t *budgets, unsigned count);

@@ -26,6 +26,7 @@ struct memory_control {
     struct health_monitor *monitor;
     struct memory_notices *notices;
     struct forgetter *forgetter;
+    bool no_vote;
     struct memory_plan plan;
     uint64_t cluster_budget_len;
     /* While the proposals under way add less than this, no rule applies, and none is computed. */
@@ -58,13 +59,15 @@ static void trim_at_expiry(struct memory_control *control, const struct fsm *fsm
 static void hand_over(struct memory_control *control);
 
 struct memory_control *memory_control_create(struct replica *replica, struct outbox *outbox,
-                                             struct view *view, struct health_monitor *monitor)
+                                             struct view *view, struct health_monitor *monitor,
+                                             bool no_vote)
 {
     struct memory_control *control = xmalloc(sizeof *control);
     *control = (struct memory_control){
         .replica = replica,
         .view = view,
         .monitor = monitor,
+        .no_vote = no_vote,
         .notices = memory_notices_create(replica, outbox),
         .forgetter = forgetter_create(replica),
         .cluster_budget_len = MEMORY_UNLIMITED,
@@ -188,7 +191,11 @@ struct slice memory_control_explain(struct memory_control *control)
 static void replan(struct memory_control *control, uint64_t memory_len)
 {
     const struct fsm *fsm = replica_fsm(control->replica);
-    control->plan = memory_plan_of(memory_len, fsm == nullptr ? 0 : fsm_memory_cost(fsm));
+    /* Connections cannot be given back, so a node that may be sent a table keeps room for it. */
+    bool stays_empty = control->no_vote && (fsm == nullptr || fsm_index(fsm) == 0);
+    control->plan = stays_empty
+                        ? memory_plan_without_table(memory_len)
+                        : memory_plan_of(memory_len, fsm == nullptr ? 0 : fsm_memory_cost(fsm));
     struct memory_gate gate = gate_of(control);
     uint64_t share_len =
         min_u64(control->plan.budget_len, control->cluster_budget_len) / MEMORY_GATE_ROOM_SHARES;

@@ -19,8 +19,10 @@ struct memory_claim {
     uint32_t *ending_count; /* For a purge or release_all: the counter that it has raised. */
 };
 
+/* `no_vote` says that the leader will not make this node a voter or a standby. */
 struct memory_control *memory_control_create(struct replica *replica, struct outbox *outbox,
-                                             struct view *view, struct health_monitor *monitor);
+                                             struct view *view, struct health_monitor *monitor,
+                                             bool no_vote);
 
 /* Close the replica first, so that no proposal is pending. */
 void memory_control_destroy(struct memory_control *control);

@@ -316,10 +316,7 @@ struct hostile {
     size_t len;
 };
 
-#define HOSTILE(what, bytes)                                                                       \
-    {                                                                                              \
-        what, bytes, sizeof bytes - 1                                                              \
-    }
+#define HOSTILE(what, bytes) {what, bytes, sizeof bytes - 1}
 
 /* All of these are refused at once, with one error under the id 0. */
 static const struct hostile hostile[] = {
@@ -532,7 +529,7 @@ static int ask_large(const char *method, uint8_t id)
 UNIT_WITH(test_api__short_of_memory_large_calls_take_turns_and_renewals_go_first, setup, teardown)
 {
     struct client_memory *memory = loop_client_memory(bed.loop);
-    client_memory_set_limit(memory, 20 * MIB);
+    client_memory_set_limit(memory, 20 * MIB, 0);
     bed.hold = true;
     bed.keep_len = 10 * MIB;
     int fds[] = {ask_large("claim", 1), -1, -1, -1};
@@ -563,7 +560,7 @@ UNIT_WITH(test_api__short_of_memory_large_calls_take_turns_and_renewals_go_first
 
 UNIT_WITH(test_api__a_large_call_leaves_small_ones_their_room, setup, teardown)
 {
-    client_memory_set_limit(loop_client_memory(bed.loop), 20 * MIB);
+    client_memory_set_limit(loop_client_memory(bed.loop), 20 * MIB, 0);
     bed.hold = true;
     bed.keep_len = 30 * MIB;
     int large = ask_large("claim", 1);

@@ -63,7 +63,7 @@ UNIT(test_api__a_message_does_not_age_while_it_waits_for_memory)
     const struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .message_ms_max = 500};
     assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
     struct client_memory *memory = loop_client_memory(bed.loop);
-    client_memory_set_limit(memory, 20 * MIB);
+    client_memory_set_limit(memory, 20 * MIB, 0);
     client_memory_add(memory, CLIENT_USE_INPUT, 5 * MIB);
     client_memory_add(memory, CLIENT_USE_LARGE_CALLS, 10 * MIB);
     bed_message(1, 50000, &in);

@@ -1,5 +1,5 @@
 /* A socket's share of the send buffers bounds what a stalled client leaves in the kernel, and does
- * not slow a client that reads. */
+ * not slow a client that reads. A loan is only for what lasts. */
 #include "node/os/client_memory.h"
 
 #include <errno.h>
@@ -40,7 +40,7 @@ static void fit_among_many(struct sockets sockets)
 {
     struct client_memory memory;
     client_memory_init(&memory);
-    client_memory_set_limit(&memory, 64 * MIB);
+    client_memory_set_limit(&memory, 64 * MIB, 0);
     for (unsigned i = 0; i < 1200; i++) {
         client_memory_add_connection(&memory, 0);
     }
@@ -96,4 +96,27 @@ UNIT(test_client_memory__a_stalled_local_client_leaves_little_in_the_kernel)
     struct sockets sockets = {.node = fds[0], .client = fds[1]};
     fit_among_many(sockets);
     assert_in_range(write_until_full(sockets), PIECE_LEN, 8 * KIB);
+}
+
+UNIT(test_client_memory__a_loan_is_only_for_what_lasts)
+{
+    struct client_memory memory;
+    client_memory_init(&memory);
+    client_memory_set_limit(&memory, 16 * MIB, 24 * MIB);
+    client_memory_add(&memory, CLIENT_USE_OUTPUT, 8 * MIB);
+    assert_false(client_memory_is_plentiful(&memory));
+    client_memory_remove(&memory, CLIENT_USE_OUTPUT, 1);
+    client_memory_add(&memory, CLIENT_USE_LASTING, 24 * MIB);
+    assert_true(client_memory_is_plentiful(&memory));
+
+    client_memory_add(&memory, CLIENT_USE_LASTING, 10 * MIB - 1);
+    assert_false(client_memory_is_plentiful(&memory));
+    assert_true(client_memory_admits_waiter(&memory, 16 * MIB));
+    client_memory_add(&memory, CLIENT_USE_LASTING, 1);
+    assert_false(client_memory_admits_waiter(&memory, 16 * MIB));
+
+    client_memory_add(&memory, CLIENT_USE_LASTING, 4 * MIB - 1);
+    assert_true(client_memory_admits_connection(&memory, 16 * MIB));
+    client_memory_add(&memory, CLIENT_USE_LASTING, 1);
+    assert_false(client_memory_admits_connection(&memory, 16 * MIB));
 }
