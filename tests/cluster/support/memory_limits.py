@@ -103,8 +103,8 @@ class MemoryLimit:
 class LimitedCluster(Cluster):
     """Voters with the same memory limit. `limited_cluster` makes and starts them."""
 
-    def __init__(self, limit_mib: int, count: int = 3) -> None:
-        super().__init__(count, ready=False)
+    def __init__(self, limit_mib: int, count: int = 3, with_api: bool = False) -> None:
+        super().__init__(count, ready=False, with_api=with_api)
         self.limits = [MemoryLimit(node, limit_mib) for node in self.nodes]
 
     def check_limits(self) -> None:
@@ -118,9 +118,10 @@ class LimitedCluster(Cluster):
 
 
 @contextlib.contextmanager
-def limited_cluster(limit_mib: int, count: int = 3) -> Iterator[LimitedCluster]:
+def limited_cluster(limit_mib: int, count: int = 3,
+                    with_api: bool = False) -> Iterator[LimitedCluster]:
     """The `with` block fails if a node has exceeded its limit."""
-    cluster = LimitedCluster(limit_mib, count)
+    cluster = LimitedCluster(limit_mib, count, with_api)
     has_ended = threading.Event()
 
     def sample() -> None:
