@@ -146,7 +146,8 @@ def play(cluster: LimitedCluster, load: str) -> str:
 @pytest.mark.own_core
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("load", LOADS)
-@pytest.mark.parametrize("limit_mib", [128, pytest.param(400, marks=pytest.mark.long_only),
+@pytest.mark.parametrize("limit_mib", [128, pytest.param(256, marks=pytest.mark.long_only),
+                                       pytest.param(400, marks=pytest.mark.long_only),
                                        pytest.param(2048, marks=pytest.mark.long_only)])
 def case_memory_overload(limit_mib, load):
     """While the table is full, a voter returns, a backup is saved and the leader is killed. No node
