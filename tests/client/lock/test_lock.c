@@ -255,6 +255,39 @@ LOCK_TEST(test_lock__a_wait_ends_at_the_front_and_behind_it)
     (void)close(cancel_fd);
 }
 
+static enum tenure_outcome_kind acquire_plainly(struct fixture *fixture, const char *owner,
+                                                uint64_t wait_ms)
+{
+    const struct tenure_permit_call ask = {.call = {.owner = owner,
+                                                    .ttl_ms = 10 * WAIT_MS,
+                                                    .wait_ms = wait_ms,
+                                                    .items = &(struct tenure_item){.key = KEY},
+                                                    .item_count = 1}};
+    struct tenure_reply *reply = nullptr;
+    assert_int_equal(tenure_acquire(fixture->client, &ask, &reply, nullptr), TENURE_ERROR_NONE);
+    enum tenure_outcome_kind kind = reply->outcomes[0].kind;
+    tenure_reply_free(reply);
+    return kind;
+}
+
+LOCK_TEST(test_lock__a_plain_acquire_passes_a_full_line_only_if_its_owner_has_the_key)
+{
+    struct fixture *fixture = *state;
+    assert_int_equal(acquire_plainly(fixture, "holder", 0), TENURE_OUTCOME_GRANTED);
+    struct waiter waiters[LINE_FRONT_MAX];
+    for (size_t i = 0; i < LINE_FRONT_MAX; i++) {
+        start_waiter(&waiters[i], fixture->client, OPTIONS());
+    }
+    await_tickets(fixture, LINE_FRONT_MAX);
+    assert_int_equal(acquire_plainly(fixture, "holder", TENURE_WAIT_FOREVER),
+                     TENURE_OUTCOME_GRANTED);
+    assert_int_equal(acquire_plainly(fixture, "rival", 300), TENURE_OUTCOME_HELD);
+    purge(fixture);
+    for (size_t i = 0; i < LINE_FRONT_MAX; i++) {
+        join_waiter(&waiters[i], "");
+    }
+}
+
 LOCK_TEST(test_lock__a_purged_lock_stays_lost_and_cannot_release_its_successor)
 {
     struct fixture *fixture = *state;
