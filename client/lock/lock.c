@@ -163,10 +163,9 @@ static enum tenure_error check_options(const char *key, const struct tenure_lock
  * late grant: the owner may still hold the key, and must then not stand in line for it. */
 static bool obtain(struct lock_request *request)
 {
-    bool checks_node = request->options.wait_ms == TENURE_WAIT_FOREVER &&
-                       !atomic_load(&request->lock->member.client->has_connected);
-    bool is_try = checks_node;
-    for (unsigned late_grants = 0; !is_cancelled(request); checks_node = false) {
+    const atomic_bool *has_connected = &request->lock->member.client->has_connected;
+    bool is_try = request->options.wait_ms == TENURE_WAIT_FOREVER && !atomic_load(has_connected);
+    for (unsigned late_grants = 0; !is_cancelled(request);) {
         struct tenure_reply *reply = ask_for_lease(request, is_try ? 0 : wait_left_ms(request));
         const struct tenure_outcome *outcome = reply != nullptr ? &reply->outcomes[0] : nullptr;
         bool is_granted = outcome != nullptr && outcome->kind == TENURE_OUTCOME_GRANTED;
@@ -178,8 +177,9 @@ static bool obtain(struct lock_request *request)
         if (is_kept) {
             return true;
         }
-        bool has_no_node =
-            checks_node && strcmp(request->failure.status, status_name(STATUS_NOT_CONNECTED)) == 0;
+        /* Among many threads, this one may get no connection although the others do. */
+        bool has_no_node = !atomic_load(has_connected) &&
+                           strcmp(request->failure.status, status_name(STATUS_NOT_CONNECTED)) == 0;
         bool goes_on = is_granted ? ++late_grants <= LATE_GRANTS_MAX
                                   : is_try && !has_no_node && wait_left_ms(request) > 0;
         if (!goes_on && !is_cancelled(request)) {

@@ -37,8 +37,12 @@ static void *keep(void *ctx)
     struct caller *caller = ctx;
     const struct tenure_lock_options options = {.ttl_ms = KEPT_TTL_MS};
     struct tenure_lock *lock = nullptr;
-    require(tenure_lock_acquire(caller->client, caller->id, &options, &lock, nullptr) ==
-            TENURE_ERROR_NONE);
+    struct tenure_failure failure;
+    if (tenure_lock_acquire(caller->client, caller->id, &options, &lock, &failure) !=
+        TENURE_ERROR_NONE) {
+        (void)fprintf(stderr, "%s\n", failure.message);
+        abort();
+    }
     (void)printf("kept %s\n", caller->id);
     while (tenure_lock_holds(lock)) {
         (void)poll(nullptr, 0, PAUSE_MS);
