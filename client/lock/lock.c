@@ -92,7 +92,8 @@ enum tenure_error tenure_lock_acquire(struct tenure_client *client, const char *
         } else {
             undo_grant(&request);
             pooled_conn_move(&request.view, client);
-            lock_set_leave(&lock->member, !lock->is_in_doubt);
+            /* A wait may have left a ticket, which the owner's next lock would continue. */
+            lock_set_leave(&lock->member, !lock->is_in_doubt && request.options.no_wait);
         }
     }
     if (*out_lock == nullptr) {

@@ -23,8 +23,8 @@ enum tenure_error lock_set_join(struct tenure_client *client, struct lock_member
                                 struct tenure_failure *out_failure);
 
 /* Removes a lock from its set. A node remembers an owner for minutes after its last lease, so the
- * name goes to a later lock if `is_owner_clean`: it surely has no lease, and no request of its can
- * still take effect. Otherwise the name is never used again. */
+ * name goes to a later lock if `is_owner_clean`: it surely has no lease or ticket, and no request
+ * of its can still take effect. Otherwise the name is never used again. */
 void lock_set_leave(struct lock_member *member, bool is_owner_clean);
 
 #endif

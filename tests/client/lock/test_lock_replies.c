@@ -79,6 +79,26 @@ UNIT(test_lock_replies__an_owner_is_used_again_only_if_all_its_requests_were_ans
     stop(&bed);
 }
 
+/* The next lock would otherwise continue the ticket, and pass those who came before it. */
+UNIT(test_lock_replies__an_owner_that_may_still_have_a_ticket_is_not_used_again)
+{
+    static const struct keyed_outcome held = {
+        .outcome = {.kind = OUTCOME_KIND_HELD,
+                    .holder = {.owner = {(const uint8_t *)"rival", 5},
+                               .state = LEASE_STATE_OWN,
+                               .token = 6}}};
+    const struct fake_step steps[] = {ANSWER(held), HANG_UP, ANSWER(granted), ANSWER(released)};
+    struct bed bed = START(steps);
+    const struct tenure_lock_options options = {.wait_ms = HANG_MS};
+    assert_int_equal(tenure_lock_acquire(bed.client, "report", &options, &bed.lock, &bed.failure),
+                     TENURE_ERROR_UNAVAILABLE);
+    const struct fake_seen unanswered = fake_node_seen(bed.node);
+    assert_int_equal(unanswered.method, PROTO_METHOD_WITHDRAW);
+    const struct fake_seen next = hold_once(&bed);
+    assert_string_not_equal(unanswered.owner, next.owner);
+    stop(&bed);
+}
+
 UNIT(test_lock_replies__a_grant_whose_reply_is_lost_is_released)
 {
     const struct fake_step steps[] = {HANG_UP, ANSWER(released), ANSWER(granted), ANSWER(released)};
