@@ -179,8 +179,7 @@ static bool obtain(struct lock_request *request)
             return true;
         }
         /* Among many threads, this one may get no connection although the others do. */
-        bool has_no_node = !atomic_load(has_connected) &&
-                           strcmp(request->failure.status, status_name(STATUS_NOT_CONNECTED)) == 0;
+        bool has_no_node = !atomic_load(has_connected);
         bool goes_on = is_granted ? ++late_grants <= LATE_GRANTS_MAX
                                   : is_try && !has_no_node && wait_left_ms(request) > 0;
         if (!goes_on && !is_cancelled(request)) {

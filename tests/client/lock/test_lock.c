@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
+#include <sys/timerfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -347,6 +348,30 @@ LOCK_TEST(test_lock__only_a_client_that_never_reached_a_node_gives_up_a_wait_for
     assert_int_not_equal(waiter.token, 0);
     tenure_client_destroy(old);
     tenure_client_destroy(new);
+}
+
+LOCK_TEST(test_lock__a_wait_for_ever_fails_whatever_keeps_a_new_client_from_its_node)
+{
+    struct fixture *fixture = *state;
+    const struct tenure_options options = {.socket = fixture->socket, .deadline_ms = TTL_MS};
+    struct tenure_client *client = nullptr;
+    assert_int_equal(tenure_client_create(&options, &client, nullptr), TENURE_ERROR_NONE);
+    int hang_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC);
+    const struct itimerspec hang = {.it_value.tv_sec = WAIT_MS / 1000};
+    assert_int_equal(timerfd_settime(hang_fd, 0, &hang, nullptr), 0);
+    int cancel_fd = eventfd(1, EFD_CLOEXEC); /* this call only starts the client's renewer */
+    (void)fail_to_lock(client, KEY, OPTIONS(.cancel_fd = cancel_fd), "CANCELLED");
+
+    struct rlimit before;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &before), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, before.rlim_max}), 0);
+    struct waiter waiter = {.client = client, .options = {.cancel_fd = hang_fd}};
+    (void)run_waiter(&waiter);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
+    assert_string_equal(waiter.failure.status, "NO_MEMORY");
+    tenure_client_destroy(client);
+    (void)close(cancel_fd);
+    (void)close(hang_fd);
 }
 
 LOCK_TEST(test_lock__outlives_its_client_as_a_lost_lock_that_keeps_its_key)
