@@ -4,6 +4,7 @@
  *
  * A read lock, or a place in a semaphore, is a lease on a key that is named like its owner, with a
  * permit on the caller's key. */
+#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,6 +27,8 @@
 #define LATE_PARTS 10u
 /* More late grants than this mean that the TTL is too short for this cluster. */
 #define LATE_GRANTS_MAX 3u
+/* The longest owner name of a client that leaves room for what lock_set.h appends. */
+#define CLIENT_OWNER_LEN_MAX 200u
 
 struct tenure_lock {
     struct lock_member member;
@@ -47,8 +50,9 @@ struct lock_request {
     struct tenure_failure failure;
 };
 
-static enum tenure_error check_options(const char *key, const struct tenure_lock_options *options,
-                                       struct tenure_failure *out_failure);
+static enum tenure_error check_arguments(const struct tenure_client *client, const char *key,
+                                         const struct tenure_lock_options *options,
+                                         struct tenure_failure *out_failure);
 static bool obtain(struct lock_request *request);
 static uint64_t wait_left_ms(const struct lock_request *request);
 static bool is_cancelled(const struct lock_request *request);
@@ -72,7 +76,7 @@ enum tenure_error tenure_lock_acquire(struct tenure_client *client, const char *
     struct lock_request request = {.began_ns = tenure_now_ns()};
     request.options = options != nullptr ? *options : (struct tenure_lock_options){0};
     request.options.ttl_ms = request.options.ttl_ms != 0 ? request.options.ttl_ms : TTL_MS_DEFAULT;
-    enum tenure_error error = check_options(key, &request.options, out_failure);
+    enum tenure_error error = check_arguments(client, key, &request.options, out_failure);
     if (error != TENURE_ERROR_NONE) {
         return error;
     }
@@ -136,9 +140,10 @@ enum tenure_error tenure_lock_release(struct tenure_lock *lock, struct tenure_fa
     return failure.error;
 }
 
-/* The node would find most of these errors too, but only after the caller has stood in line. */
-static enum tenure_error check_options(const char *key, const struct tenure_lock_options *options,
-                                       struct tenure_failure *out_failure)
+/* The node would find some of these errors too, but only after the caller has stood in line. */
+static enum tenure_error check_arguments(const struct tenure_client *client, const char *key,
+                                         const struct tenure_lock_options *options,
+                                         struct tenure_failure *out_failure)
 {
     struct violation violation;
     if (key == nullptr) {
@@ -151,6 +156,12 @@ static enum tenure_error check_options(const char *key, const struct tenure_lock
         violation_set_u64(&violation, "limit", options->limit, "must be 0 for a shared lock");
     } else if (options->no_wait && options->wait_ms != 0) {
         violation_set_u64(&violation, "wait_ms", options->wait_ms, "must be 0 with no_wait");
+    } else if (options->cancel_fd > 0 && fcntl(options->cancel_fd, F_GETFD) < 0) {
+        violation_set_u64(&violation, "cancel_fd", (uint64_t)options->cancel_fd,
+                          "must be an open descriptor");
+    } else if (client->owner != nullptr && strlen(client->owner) > CLIENT_OWNER_LEN_MAX) {
+        violation_set(&violation, "owner", slice_text(client->owner),
+                      "must be at most 200 bytes in a client with locks");
     } else {
         return TENURE_ERROR_NONE;
     }

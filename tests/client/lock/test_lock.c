@@ -1,4 +1,5 @@
 /* The lock against a real node: who gets in, in which order, and how a wait or a lock ends. */
+#include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -435,6 +436,7 @@ LOCK_TEST(test_lock__bad_arguments_are_named)
         {KEY, {.limit = UINT64_C(1) << 32}, "limit"},
         {KEY, {.limit = 2, .shared = true}, "limit"},
         {KEY, {.wait_ms = 1, .no_wait = true}, "wait_ms"},
+        {KEY, {.cancel_fd = INT_MAX}, "cancel_fd"},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         const struct tenure_failure failure =
@@ -444,4 +446,19 @@ LOCK_TEST(test_lock__bad_arguments_are_named)
     assert_false(tenure_lock_holds(nullptr));
     assert_int_equal(tenure_lock_token(nullptr), 0);
     unlock(nullptr);
+}
+
+LOCK_TEST(test_lock__an_owner_name_is_refused_at_once_or_never)
+{
+    char owner[202] = {0};
+    memset(owner, 'x', 200);
+    struct tenure_client *client = gateway_connect(*state, owner);
+    unlock(lock_key(client, KEY, OPTIONS()));
+    tenure_client_destroy(client);
+    owner[200] = 'x';
+    client = gateway_connect(*state, owner);
+    const struct tenure_failure failure = fail_to_lock(client, KEY, OPTIONS(), "INVALID");
+    assert_string_equal(failure.field, "owner");
+    assert_non_null(strstr(failure.rule, "200 bytes"));
+    tenure_client_destroy(client);
 }
