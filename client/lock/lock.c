@@ -145,6 +145,7 @@ static enum tenure_error check_arguments(const struct tenure_client *client, con
                                          const struct tenure_lock_options *options,
                                          struct tenure_failure *out_failure)
 {
+    static const struct tenure_lock_options defaults;
     struct violation violation;
     if (key == nullptr) {
         violation_set(&violation, "key", slice_text("NULL"), RULE_KEY);
@@ -159,6 +160,9 @@ static enum tenure_error check_arguments(const struct tenure_client *client, con
     } else if (options->cancel_fd > 0 && fcntl(options->cancel_fd, F_GETFD) < 0) {
         violation_set_u64(&violation, "cancel_fd", (uint64_t)options->cancel_fd,
                           "must be an open descriptor");
+    } else if (memcmp(options->reserved, defaults.reserved, sizeof defaults.reserved) != 0) {
+        violation_set(&violation, "reserved", slice_text("an option that this library lacks"),
+                      "must be 0");
     } else if (client->owner != nullptr && strlen(client->owner) > CLIENT_OWNER_LEN_MAX) {
         violation_set(&violation, "owner", slice_text(client->owner),
                       "must be at most 200 bytes in a client with locks");

@@ -437,6 +437,7 @@ LOCK_TEST(test_lock__bad_arguments_are_named)
         {KEY, {.limit = 2, .shared = true}, "limit"},
         {KEY, {.wait_ms = 1, .no_wait = true}, "wait_ms"},
         {KEY, {.cancel_fd = INT_MAX}, "cancel_fd"},
+        {KEY, {.reserved[7] = 1}, "reserved"},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         const struct tenure_failure failure =
