@@ -46,16 +46,19 @@ def case_hold_tries_ignore_the_queue() -> None:
 
 
 def case_hold_uncontended_writes() -> None:
-    with one_node() as queues:
-        def index() -> int:
-            return int(queues.cluster.cli_json(queues.node, "take", "mark")[1]["index"])
+    with one_node() as queues, queues.node.api() as api:
+        def entries() -> int:
+            """Leaves out the entries that only advance the clock, since a slow run has more."""
+            fields = api.result("metrics")["fields"]
+            return int(fields["tenure_raft_entries_applied_total"] -
+                       fields["tenure_raft_stamps_total"])
 
         def writes(*words: str) -> int:
-            before = index()
+            before = entries()
             check(run(queues.cluster, queues.node, "k", *words, "--", "true")[0] == 0, words)
-            return index() - before - 1
+            return entries() - before
 
-        # The node's own entries can only add to a count.
+        # The node's other entries can only add to a count.
         counts = [min(writes(*words) for _ in range(3)) for words in ((), ("--wait", "0s"))]
         check(counts[0] == counts[1] <= 3, f"a wait and a try write {counts} entries")
 

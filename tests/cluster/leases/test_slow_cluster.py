@@ -90,6 +90,7 @@ def case_throttled_quorum(pause_ms):
 
 
 @pytest.mark.silence
+@pytest.mark.own_core
 def case_throttled_forwards():
     """The same with pauses of 4 s, which is longer than a forwarded renewal may still wait. The
     nodes run for 50 ms, or for five commits if a busy machine needs longer for those."""
@@ -151,6 +152,7 @@ def case_crowd_after_pause():
 
 
 @pytest.mark.silence
+@pytest.mark.own_core
 def case_long_election_option():
     """With an `election` of 3 s, a leader that pauses for 0.7 s stays the leader."""
     with Cluster(options=["--election", "3s"], with_api=True) as cluster, holders_at(cluster.nodes):
@@ -168,6 +170,7 @@ def case_first_vote_creates_no_file():
 
 
 @pytest.mark.silence
+@pytest.mark.own_core
 def case_all_syncs_slow():
     """Every sync suddenly takes 2.5 s. One such disk would count as paused, but all three serve."""
     with Cluster() as cluster:
@@ -181,6 +184,7 @@ def case_all_syncs_slow():
 
 
 @pytest.mark.silence
+@pytest.mark.own_core
 def case_slow_syncs_failover():
     """The leader dies, and its successor needs the vote of a node with a slow disk."""
     with Cluster(with_api=True) as cluster:
@@ -193,6 +197,7 @@ def case_slow_syncs_failover():
 
 
 @pytest.mark.silence
+@pytest.mark.own_core
 def case_slow_syncs_handover():
     """The leader and one follower have slow disks, so a handover needs a slow vote."""
     with Cluster(with_api=True) as cluster:
@@ -205,6 +210,7 @@ def case_slow_syncs_handover():
 @pytest.mark.silence
 @pytest.mark.parametrize("options", [[], ["--tick", "300ms", "--election", "3s"]],
                          ids=["default", "tuned"])
+@pytest.mark.own_core
 def case_distant_failover(options):
     """The leader dies, with round trips of 300 ms between the nodes. The first vote succeeds."""
     with Network(4) as network, Cluster(options=options, network=network, with_api=True) as cluster:
@@ -224,6 +230,7 @@ class Elected(Exception):
     """Leaves a block of holders without checking them."""
 
 
+@pytest.mark.own_core
 def case_sudden_distance():
     """Round trips jump to 1.2 s, far above `election`. Locks last with docs/sizing.md's TTLs.
 
@@ -247,6 +254,7 @@ def case_sudden_distance():
     return f"{elections} elections"
 
 
+@pytest.mark.own_core
 def case_sudden_distance_short_ttl():
     """The same with locks of 10 s, which sometimes last."""
     with (Network(4) as network, Cluster(network=network, with_api=True) as cluster,

@@ -266,6 +266,7 @@ def check_without_program(cluster, node):
 
 
 @pytest.mark.silence
+@pytest.mark.own_core  # The process of long scripts has a low priority.
 @pytest.mark.timeout(180)
 def case_redis_script_limits():
     """What a script may not do costs only its own call, and the operator learns of it."""
