@@ -1,5 +1,8 @@
 """64 threads share one client of the C library, and take one lock while leaders are killed.
-support/lock_threads.c makes the checks, and the thread sanitizer's build runs the case too."""
+support/lock_threads.c makes the checks, and the thread sanitizer's build runs the case too.
+
+That build's nodes are too slow for the long count. For it, let TENURE_BUILD name a directory with
+that build's lock_threads, and another build's tenured and tenure."""
 import contextlib
 import os
 import subprocess
