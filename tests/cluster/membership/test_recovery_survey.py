@@ -74,6 +74,9 @@ def outdated(tls=True):
         kept = shutil.copytree(old.data, old.data + ".kept",
                                ignore=shutil.ignore_patterns("*.sock"))
         old.resume()
+        for node in others:  # A slow copy ends the links, without which `old` would keep its vote.
+            with node.api() as api:
+                api.retry(lambda: api.result("count"))
         check(old.stop() == 0, "the voter stops")
         shutil.rmtree(old.data)
         os.rename(kept, old.data)
