@@ -99,7 +99,9 @@ enum tenure_error client_acquire(struct tenure_client *client, const struct tenu
     queued.since_ns = now_ns;
     queued.request = single.request;
     wait_for_turn(&queued, out_reply);
-    if (queued.may_have_ticket) {
+    /* With `only_new`, other processes may share the ticket. A local node knows whether they do,
+     * and withdraws it otherwise. */
+    if (queued.may_have_ticket && (!queued.request.only_new || client->remote != nullptr)) {
         withdraw_ticket(&queued);
     }
     const struct tenure_failure *failure =
@@ -340,12 +342,6 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
         return goes_on;
     }
     queued->unknown.error = TENURE_ERROR_NONE;
-    if (request.only_new && reply->outcomes[0].kind == TENURE_OUTCOME_HELD &&
-        reply->outcomes[0].holder.token == 0) {
-        /* The request has left no ticket. If the owner has one, it may be another process's. */
-        *out_reply = reply;
-        return false;
-    }
     queued->may_have_ticket = request.stay && reply->outcomes[0].kind != TENURE_OUTCOME_GRANTED;
     /* A refusal that comes early is final: the node had no queue to put the caller in. */
     bool ran_out = io->now(io->ctx) - sent_ns >= ms_to_ns(request.wait_ms) / 2;

@@ -22,6 +22,9 @@
  * when the state machine wakes that ticket, or to renew it (waiters_fair.c). Of a woken acquire and
  * a take or claim of its key, the one that has waited longer is resubmitted first.
  *
+ * With `only_new`, the owner's own lease or ticket refuses a request, and leaves it no ticket. It
+ * waits all the same. The end of that lease wakes the owner's acquires in order of arrival.
+ *
  * A waiting request has exactly one key. With several, some would be granted and expire while the
  * client, unaware of them, waits for the rest; and two clients could wait for each other. Request
  * validation refuses wait_ms with more than one key as INVALID.
@@ -108,6 +111,10 @@ void waiters_changed(struct waiters *waiters, const struct changes *changes);
  * the key. One without says that the key's last permit has ended, and wakes its takes and
  * claims. */
 void waiters_wake(struct waiters *waiters, uint64_t index, const struct wakeup *wakeup);
+
+/* Lets the acquires of this owner and key be resubmitted at once, if they are in the pause that
+ * waiters_fair.c describes. */
+void waiters_end_pause(struct waiters *waiters, const struct op *op);
 
 /* Returns the request of a waiting acquire with the namespace, key and owner of `op`, or NULL. */
 void *waiters_ticket_user(const struct waiters *waiters, const struct op *op);

@@ -2,12 +2,20 @@
  *
  * The order of acquires is that of their tickets, which the state machine keeps. So the node has no
  * turns to give. It resubmits a waiter when a wake-up names its ticket, and otherwise after a third
- * of the ticket's TTL. That renews the ticket, and makes up for a wake-up that was lost. */
+ * of the ticket's TTL. That renews the ticket, and makes up for a wake-up that was lost.
+ *
+ * No ticket orders the acquires of one owner, its *namesakes*. Their nodes race for the key, and
+ * the leader would always win. Each node therefore pauses for a random time first, unless one of
+ * its own takes or claims would win the key meanwhile. */
+#include "fsm/base/hash.h"
 #include "node/router/waiters_internal.h"
 
 #define RENEWALS_PER_TTL 3u
+#define PAUSE_NS_MAX     (20u * NS_PER_MS) /* well above the round trip of a local network */
 
+static void resume(struct waiters *waiters);
 static void wake_waiter(struct waiters *waiters, struct waiter *waiter);
+static struct waiter *first_of_owner(const struct queue *queue, struct slice owner);
 static struct waiter *if_owned_by(struct tree_node *node, struct slice owner);
 
 void fair_add(struct waiters *waiters, struct waiter *waiter, const struct op *op)
@@ -50,7 +58,7 @@ void fair_renew(struct waiters *waiters, struct waiter *waiter)
 void fair_wake(struct waiters *waiters, struct queue *queue, struct slice owner,
                struct position position)
 {
-    for (struct waiter *waiter = fair_first_of(queue, owner); waiter != nullptr;
+    for (struct waiter *waiter = first_of_owner(queue, owner); waiter != nullptr;
          waiter = if_owned_by(tree_next(&waiter->kin), owner)) {
         if (position_before(waiter->woken_at, position)) {
             waiter->woken_at = position;
@@ -72,6 +80,24 @@ void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position
     }
 }
 
+void fair_time_pause(struct waiters *waiters, uint64_t now_ns)
+{
+    if (waiters->resume_ns == 0 && !list_empty(&waiters->paused)) {
+        waiters->resume_ns = now_ns + hash64(0, &now_ns, sizeof now_ns) % PAUSE_NS_MAX;
+    }
+    if (now_ns >= waiters->resume_ns) {
+        resume(waiters);
+    }
+}
+
+void fair_end_pause(struct waiters *waiters, const struct queue *queue, struct slice owner)
+{
+    const struct waiter *first = first_of_owner(queue, owner);
+    if (first != nullptr && first->has_namesakes && first->state == WAITER_STATE_READY) {
+        resume(waiters);
+    }
+}
+
 struct waiter *fair_next(struct waiters *waiters)
 {
     struct list *link = list_first(&waiters->woken);
@@ -84,9 +110,21 @@ struct waiter *fair_next(struct waiters *waiters)
     return waiter;
 }
 
-struct waiter *fair_first_of(const struct queue *queue, struct slice owner)
+struct waiter *fair_ticket_user(const struct queue *queue, struct slice owner)
 {
-    return if_owned_by(tree_find_from(&queue->fair, owner), owner);
+    struct waiter *waiter = first_of_owner(queue, owner);
+    while (waiter != nullptr && waiter->is_behind_own && waiter->state == WAITER_STATE_PARKED) {
+        waiter = if_owned_by(tree_next(&waiter->kin), owner);
+    }
+    return waiter;
+}
+
+static void resume(struct waiters *waiters)
+{
+    for (struct list *link; (link = list_pop(&waiters->paused)) != nullptr;) {
+        list_append(&waiters->woken, link);
+    }
+    waiters->resume_ns = 0;
 }
 
 /* If the waiter's last wake-up is later than its last refusal, lets it ask again ahead of those
@@ -97,8 +135,16 @@ static void wake_waiter(struct waiters *waiters, struct waiter *waiter)
     if (idle && position_before(waiter->refused_at, waiter->woken_at)) {
         waiter->state = WAITER_STATE_READY;
         list_remove(&waiter->ready);
-        list_append(&waiters->woken, &waiter->ready);
+        const struct queue *queue = waiter->queue;
+        bool pauses = waiter->has_namesakes &&
+                      queue->parked.count + queue->takes.count + queue->claims.count == 0;
+        list_append(pauses ? &waiters->paused : &waiters->woken, &waiter->ready);
     }
+}
+
+static struct waiter *first_of_owner(const struct queue *queue, struct slice owner)
+{
+    return if_owned_by(tree_find_from(&queue->fair, owner), owner);
 }
 
 /* Returns the waiter of a node in a queue's tree `fair`, or NULL if it has another owner. */

@@ -68,12 +68,15 @@ struct waiter {
     uint64_t sent_ns; /* when the current submission was first sent; valid if `sent` */
     bool sent;
     bool refused;
+    bool is_behind_own; /* its own owner's lease or ticket was the last to refuse it */
     bool take;
     bool resubmitted; /* a submission other than the first is in flight */
 
     /* True for an acquire. The other fields of this group are used only then. */
     bool fair;
-    struct list ready;          /* link in waiters.woken or waiters.renewing while it is ready */
+    bool continues;             /* it continues the wait of an earlier acquire */
+    bool has_namesakes;         /* its owner has refused it, or another call had drawn its ticket */
+    struct list ready;          /* link in one of the lists of `waiters` while it is ready */
     uint64_t ticket_ttl_ns;     /* how long its ticket lasts after each refusal */
     struct position refused_at; /* log position of its last refusal */
     struct position woken_at;   /* log position of its last wake-up */
@@ -95,6 +98,8 @@ struct waiters {
     struct list changed;
     struct list woken;    /* acquires that may be granted now */
     struct list renewing; /* acquires that ask again only to renew their tickets */
+    struct list paused;   /* woken acquires that have namesakes */
+    uint64_t resume_ns;   /* when those join `woken`; 0 if that is not set yet */
     struct heap timers;
     uint64_t order_last;
     /* Number of waiting requests that were resubmitted and are still unanswered. */
@@ -124,10 +129,16 @@ void fair_wake(struct waiters *waiters, struct queue *queue, struct slice owner,
 /* Makes all waiters of the key ask again, because wake-ups up to `position` may have been lost. */
 void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position position);
 
+/* Sets the end of the pause of the waiters in `paused`, or resumes them if it has come. */
+void fair_time_pause(struct waiters *waiters, uint64_t now_ns);
+
+/* Ends that pause if this owner's first waiter for the queue's key is in it. */
+void fair_end_pause(struct waiters *waiters, const struct queue *queue, struct slice owner);
+
 /* Returns the ready waiter to resubmit next, or NULL. */
 struct waiter *fair_next(struct waiters *waiters);
 
-/* Returns the earliest of this owner's waiters for the queue's key, or NULL. */
-struct waiter *fair_first_of(const struct queue *queue, struct slice owner);
+/* Returns the earliest of this owner's waiters that may be using the owner's ticket, or NULL. */
+struct waiter *fair_ticket_user(const struct queue *queue, struct slice owner);
 
 #endif

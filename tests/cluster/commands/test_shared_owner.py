@@ -108,6 +108,35 @@ def case_steps_claim_and_hold(verb):
             (finish_hold if step is held else finish_claim)(queues, step)
 
 
+@pytest.mark.quick
+@pytest.mark.slow
+def case_namesakes_in_order():
+    """Commands that wait for their own owner's lease get the key in order of arrival."""
+    with one_node() as queues:
+        line = [queues.enter("k", *SAME)]
+        for verb, *options in ("hold",), ("hold", "--fair"), ("elect",), ("hold",):
+            line.append(queues.start("k", *SAME, *options, *WAITS, verb=verb))
+            await_waiters(queues, len(line) - 1)
+        leave(line[0])
+        for held, first in zip(line[1:], in_turn(*line[1:])):
+            check(held is first, f"number {line.index(held)} was overtaken")
+            finish_hold(queues, held)
+        queues.check_empty("k")
+
+
+@pytest.mark.quick
+@pytest.mark.slow
+def case_interrupt_spares_namesakes_place():
+    with one_node() as queues:
+        holder, first, rival = queues.enter("k"), queues.queue("k", *SAME), queues.queue("k")
+        second = queues.start("k", *SAME, *WAITS)
+        await_waiters(queues, 3)
+        second.process.terminate()
+        second.process.wait(20)
+        leave(holder)
+        check(next(in_turn(first, rival)) is first, "it has lost its place")
+
+
 def case_steps_acquire_in_turn():
     """Four steps of one script wait for a key, and each gets it."""
     with one_node() as queues:

@@ -57,6 +57,8 @@ def count_turns(queues, kinds, total):
             subprocess.run(work[1:], check=True)
             return code or queues.cli("release", "k", "--owner", name)[0]
         arguments = {"hold": ("k",), "named": ("k", "--owner", name),
+                     "namesake": ("k", "--owner", "same"),
+                     "fair namesake": ("k", "--owner", "same", "--fair"),
                      "nested": (name, "--", tenure, "hold", "k")}[kind]
         return run(queues.cluster, queues.node, *arguments, *work)[0]
 
@@ -81,6 +83,40 @@ def case_command_shares(rounds):
             turns = shares[kinds] = count_turns(queues, kinds, rounds)
             check(min(turns) >= sum(turns) / 8, f"{kinds} got {turns}")
     return shares
+
+
+@pytest.mark.rounds(40, long=400)
+@pytest.mark.parametrize("remote", [False, True])
+def case_namesake_shares(rounds, remote):
+    """Four contenders with one owner each get at least three quarters of their share."""
+    with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
+        node = types.SimpleNamespace(socket_path=cluster.url()) if remote else cluster.nodes[0]
+        kinds = ("namesake", "namesake", "namesake", "fair namesake")
+        turns = count_turns(Queues(cluster, node, stack), kinds, rounds)
+    check(min(turns) >= sum(turns) * 3 // 16, f"they got {turns}")
+    return turns
+
+
+@pytest.mark.rounds(60, long=400)
+@pytest.mark.parametrize("rivals", [0, 1])
+def case_namesakes_at_two_nodes(rounds, rivals):
+    """Two loops at the leader do not keep out a loop of their owner at a follower. With a rival
+    between their turns, they wait with a ticket."""
+    turns = []
+
+    def contend(node, owner):
+        while len(turns) < rounds:
+            ended = run(cluster, node, "k", "--owner", owner, "--", "sleep", "0.05")
+            check(ended[0] == 0, ended)
+            if owner == "same":
+                turns.append(node)
+
+    with Cluster(3) as cluster, ThreadPoolExecutor(4) as threads:
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        list(threads.map(contend, (follower, leader, leader, leader),
+                         ["same"] * 3 + ["rival"] * rivals))
+    check(turns.count(follower) >= rounds / 10, f"the follower got {turns.count(follower)} turns")
+    return turns.count(follower)
 
 
 def enter_outer(queues, outer, inner):

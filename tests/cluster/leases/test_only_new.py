@@ -22,8 +22,8 @@ def tickets(api):
 @pytest.mark.quick
 def case_only_new_spares_own_lease():
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
-        asks = [("claim", {}), ("claim", {"destroy": True}), ("claim", {"wait_ms": 5000}),
-                ("acquire", {}), ("acquire", {"wait_ms": 5000, "stay": True})]
+        asks = [("claim", {}), ("claim", {"destroy": True}), ("claim", {"wait_ms": 10}),
+                ("acquire", {}), ("acquire", {"wait_ms": 10, "stay": True})]
         for first, words in asks:
             granted = api.one(first, "k", **MINE, **words, **ONLY_NEW)
             check(granted["outcome"] == "GRANTED", f"{first} {words} of a free key: {granted}")
@@ -55,6 +55,32 @@ def case_only_new_grants_one_waiter(verb):
         granted = [outcome["token"] for outcome in outcomes if not is_own_refusal(outcome)]
         check(granted == [api.owner_of("k")["token"]], outcomes)
         wait_until(lambda: not tickets(api), "the ticket ends", 3)
+
+
+@pytest.mark.parametrize("verb", ["claim", "acquire"])
+@pytest.mark.parametrize("end", ["release", "take", "withdraw"])
+def case_only_new_outwaits_own_owner(verb, end):
+    """The wait goes on until the owner's lease or ticket has ended. Only a ticket's end takes a
+    timer to notice, which a wait below two seconds does not have."""
+    with Cluster(1) as cluster, cluster.nodes[0].api() as api, cluster.nodes[0].api() as waiter:
+        if end == "withdraw":
+            api.claim("p", owner="peer", ttl_ms=600_000)
+            api.one("acquire", "k", **MINE, **ONLY_NEW, wait_ms=10, stay=True,
+                    **{"!permits": [{"key": "p"}]})
+        else:
+            api.claim("k", **MINE)
+        waiter.send(verb, key="k", **MINE, wait_ms=5000 if end == "withdraw" else 1900,
+                    deadline_ms=20_000, **ONLY_NEW)
+        waiter.owner_of("k")  # the node has read the wait
+        api.claim("other", **MINE)  # and has refused it
+        if end == "withdraw":
+            api.result("withdraw", key="k", owner="me")
+        elif end == "take":
+            api.one("take", "k", owner="peer", ttl_ms=10)
+        else:
+            api.one("release", "k", owner="me")
+        outcome = waiter.receive()[1].result["outcomes"][0]
+        check(outcome["outcome"] == "GRANTED" and not outcome.get("held_before"), outcome)
 
 
 @pytest.mark.quick
