@@ -48,7 +48,7 @@ def finish_hold(queues, held):
 
 
 def in_turn(*commands):
-    """Yields each command when it has printed something. Namesakes have no fixed order."""
+    """Yields each command when it has printed something."""
     left = {command.process.stdout: command for command in commands}
     while left:
         ready = select.select(list(left), [], [], 20)[0]
