@@ -90,6 +90,7 @@ def case_client_memory_bulk_claims():
         check(results == [len(keys)] * 20, f"the claims had {results} outcomes")
 
 
+@pytest.mark.own_core
 def case_client_memory_large_lists():
     """Large lists wait for each other, and all arrive."""
     with small_node() as (node, api), contextlib.ExitStack() as stack:
