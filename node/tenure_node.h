@@ -13,7 +13,11 @@
  * run and buffered output is written, but the destructors of libraries may be skipped.
  *
  *     const char *arguments[] = {"--data", "/var/lib/gateway/tenure",
- *                                "--socket", "/run/gateway/tenure.sock", NULL};
+ *                                "--socket", "/run/gateway/tenure.sock",
+ *                                "--advertise", "gateway-1:7501",
+ *                                "--join", "gateway-1:7501,gateway-2:7501,gateway-3:7501",
+ *                                "--bootstrap-expect", "3",
+ *                                "--bootstrap-secret-file", "/etc/gateway/secret", NULL};
  *     struct tenure_node_options options = {.arguments = arguments};
  *     struct tenure_failure failure;
  *
