@@ -218,7 +218,7 @@ static bool has_room_for_watch(struct watch_hub *hub)
     struct watchers_stats stats;
     watch_hub_stats(hub, &stats);
     count_lasting(hub);
-    return memory->loan_len == 0 ||
+    return memory->loan_len_max == 0 ||
            client_memory_admits_waiter(memory, stats.watchers * STALLED_WATCH_LEN);
 }
 
@@ -228,7 +228,7 @@ static void count_lasting(struct watch_hub *hub)
     struct client_memory *memory = hub->deps.client_memory;
     struct watchers_stats stats;
     watch_hub_stats(hub, &stats);
-    size_t kept_len = min_u64(stats.watchers * STALLED_WATCH_LEN, memory->loan_len);
+    size_t kept_len = min_u64(stats.watchers * STALLED_WATCH_LEN, client_memory_loan_len(memory));
     client_memory_recount(memory, CLIENT_USE_LASTING, &hub->counted_len,
                           stats.history_len + kept_len);
 }

@@ -16,9 +16,9 @@ void client_memory_init(struct client_memory *memory)
     *memory = (struct client_memory){.len_max = SIZE_MAX};
 }
 
-void client_memory_set_limit(struct client_memory *memory, size_t len_max, size_t loan_len)
+void client_memory_set_limit(struct client_memory *memory, size_t len_max, size_t loan_len_max)
 {
-    memory->loan_len = loan_len;
+    memory->loan_len_max = loan_len_max;
     if (len_max != memory->len_max) {
         memory->len_max = len_max;
         share_send_buffers(memory);
@@ -28,13 +28,15 @@ void client_memory_set_limit(struct client_memory *memory, size_t len_max, size_
 bool client_memory_admits_waiter(const struct client_memory *memory, size_t waiters_len)
 {
     return waiters_len < memory->len_max / 8 ||
-           memory->lens[CLIENT_USE_LASTING] < memory->loan_len + memory->len_max / 8 * 5;
+           memory->lens[CLIENT_USE_LASTING] <
+               client_memory_loan_len(memory) + memory->len_max / 8 * 5;
 }
 
 bool client_memory_admits_connection(const struct client_memory *memory, size_t port_len)
 {
     return port_len < memory->len_max / 8 ||
-           memory->lens[CLIENT_USE_LASTING] < memory->loan_len + memory->len_max / 8 * 7;
+           memory->lens[CLIENT_USE_LASTING] <
+               client_memory_loan_len(memory) + memory->len_max / 8 * 7;
 }
 
 void client_memory_add_connection(struct client_memory *memory, size_t len)

@@ -6,7 +6,8 @@
  * message, so the largest message always works.
  *
  * A node without a table lends the table's room to what lasts. The bytes that fit in that loan do
- * not count against `len_max`. The other uses get none of it: they can wait for room.
+ * not count against `len_max`. The other uses get none of it: they can wait for room. Only the
+ * first call of an idle connection cannot, so the loan is smaller by one call for each of those.
  *
  * The kernel charges unread output in a socket to the sender's cgroup. The send buffers of all
  * connections therefore share another quarter of `len_max`. For TCP, that covers only the unsent
@@ -23,6 +24,9 @@
  * is one that stops sending a large message for which others wait. */
 #define CLIENT_MEMORY_STALL_NS NS_PER_S
 
+/* About what a small call takes in all modules, until its reply is written. */
+#define CLIENT_MEMORY_CALL_LEN (6 * KIB)
+
 enum client_use {
     CLIENT_USE_LASTING,     /* connections, waiting calls, watches and the history of changes */
     CLIENT_USE_INPUT,       /* requests that are incomplete, or wait to be started */
@@ -36,16 +40,18 @@ enum client_use {
 /* Other modules may read the fields. */
 struct client_memory {
     size_t len_max;
-    size_t loan_len;
+    size_t loan_len_max;
     size_t len; /* the sum of `lens` */
     size_t lens[CLIENT_USE_COUNT];
     size_t connection_count;
+    /* The connections with a waiting call or a watch. The front ends keep this count. */
+    size_t engaged_count;
     size_t socket_len; /* the send buffer for each connection; 0: its usual size */
 };
 
 /* The memory starts without a limit. */
 void client_memory_init(struct client_memory *memory);
-void client_memory_set_limit(struct client_memory *memory, size_t len_max, size_t loan_len);
+void client_memory_set_limit(struct client_memory *memory, size_t len_max, size_t loan_len_max);
 
 static inline void client_memory_add(struct client_memory *memory, enum client_use use, size_t len)
 {
@@ -68,9 +74,15 @@ static inline void client_memory_recount(struct client_memory *memory, enum clie
     *counted_len = len;
 }
 
+static inline size_t client_memory_loan_len(const struct client_memory *memory)
+{
+    size_t idle_count = sub_or_zero_u64(memory->connection_count, memory->engaged_count);
+    return sub_or_zero_u64(memory->loan_len_max, idle_count * CLIENT_MEMORY_CALL_LEN);
+}
+
 static inline bool client_memory_is_plentiful(const struct client_memory *memory)
 {
-    size_t lent_len = min_u64(memory->lens[CLIENT_USE_LASTING], memory->loan_len);
+    size_t lent_len = min_u64(memory->lens[CLIENT_USE_LASTING], client_memory_loan_len(memory));
     return memory->len - lent_len < memory->len_max / 2;
 }
 

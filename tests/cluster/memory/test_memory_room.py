@@ -5,6 +5,7 @@ import itertools
 import pathlib
 import resource
 import select
+import signal
 import socket
 from collections.abc import Iterable, Iterator
 
@@ -141,10 +142,14 @@ def case_memory_stalled_remote_clients():
         check(len(call(reader, "list")["leases"]) == len(keys), "the list is incomplete")
 
 
+def begins_watch(api: Api) -> bool:
+    api.send("watch")
+    return api.message()[0] != 1  # A reply would end the watch.
+
+
 def can_watch(node: Node) -> bool:
     with node.api() as api:
-        api.send("watch")
-        return api.message()[0] != 1  # A reply would end the watch.
+        return begins_watch(api)
 
 
 @contextlib.contextmanager
@@ -190,6 +195,38 @@ def case_memory_sidecar_lends_its_budget(first):
         stack.close()
         sidecar.serve("after")
     return f"{refused_count} waiters refused, and a peak of {limit.peak_mib} MiB"
+
+
+@pytest.mark.own_core
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("waiter_count", [0, WAITER_COUNT])
+def case_memory_sidecar_keeps_room_for_idle_connections(waiter_count):
+    """All holders renew while the leader is paused, so each connection has a call under way."""
+    allow_many_files()
+    with small_sidecar() as limit, contextlib.ExitStack() as stack:
+        sidecar, leader = limit.node, limit.node.cluster.nodes[0]
+        sidecar.serve("busy")
+        wait = {"key": "busy", "ttl_ms": HOUR_MS, "wait_ms": CALL_MS - 1000}
+        for numbers in itertools.batched(range(waiter_count), BATCH):
+            waits = [("claim", {"owner": owner_of(number), **wait}) for number in numbers]
+            stack.enter_context(send_alone(sidecar, encode(waits)))
+        wait_until(lambda: metric(sidecar, "waiting") == waiter_count, "all wait")
+        holders = [stack.enter_context(send_alone(sidecar, b"")) for _ in range(8000)]
+        renewal = encode([("renew", {"key": "key", "owner": "holder", "ttl_ms": HOUR_MS})])
+        leader.process.send_signal(signal.SIGSTOP)
+        try:
+            for holder in holders:
+                with contextlib.suppress(ConnectionError):  # It has got no place.
+                    holder.sendall(renewal)
+            sidecar.status()
+        finally:
+            leader.process.send_signal(signal.SIGCONT)
+        for holder in holders:
+            with contextlib.suppress(ConnectionError):
+                holder.recv(1)
+        limit.sample()
+        limit.check_kept()
+        sidecar.serve("after")
 
 
 @pytest.mark.parametrize(("options", "lends"), [(["--no-vote"], True), ([], False)],
