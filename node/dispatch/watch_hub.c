@@ -219,7 +219,7 @@ static bool has_room_for_watch(struct watch_hub *hub)
     watch_hub_stats(hub, &stats);
     count_lasting(hub);
     return memory->loan_len_max == 0 ||
-           client_memory_admits_waiter(memory, stats.watchers * STALLED_WATCH_LEN);
+           client_memory_admits_connection(memory, stats.watchers * STALLED_WATCH_LEN);
 }
 
 /* Counts the history in client_memory, and the part of a loan that is kept for the watchers. */

@@ -245,3 +245,15 @@ def case_memory_only_a_lasting_sidecar_lends(options, lends):
         wait_until(lambda: sidecar.is_ready() and sidecar.status()["role"] == "spare", "a sidecar")
         with waiters_at(sidecar) as refused_count:
             check((refused_count == 0) == lends, f"{refused_count} waiters were refused")
+
+
+def case_memory_small_sidecar_admits_watchers():
+    """A loan must not make it refuse watches whose connections fit without one."""
+    allow_many_files()
+    with Cluster(1) as cluster, contextlib.ExitStack() as stack:
+        sidecar = Sidecar(cluster, invite(cluster, cluster.nodes[0]))
+        sidecar.options += ["--memory", "32MiB"]
+        sidecar.join()
+        wait_until(lambda: can_watch(sidecar), "the sidecar gets the leader's changes")
+        for number in range(1000):
+            check(begins_watch(stack.enter_context(sidecar.api())), f"watch {number} is refused")
