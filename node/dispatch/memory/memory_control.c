@@ -36,6 +36,10 @@ struct memory_control {
     /* The purges and release_alls among them, by a hash of their namespace and owner. */
     uint32_t ending_counts[ENDING_BUCKETS];
     uint64_t expired_ms; /* trim_at_expiry() has seen the leases that expire before this time */
+    /* The longest grace that adoptions have asked for, and until when tombstones are kept for it.
+     */
+    uint64_t grace_ms;
+    uint64_t grace_until_ns;
     uint64_t search_at_ns;
     uint64_t handover_at_ns;
     char detail[DETAIL_LEN];
@@ -43,6 +47,8 @@ struct memory_control {
 
 static void replan(struct memory_control *control, uint64_t memory_len);
 static bool is_roomy(const struct memory_control *control);
+static void note_grace(struct memory_control *control, uint64_t grace_ms);
+static uint64_t needed_grace_ms(const struct memory_control *control);
 static enum status admit(struct memory_control *control, const struct op *op,
                          struct memory_claim *out_claim);
 static bool propose_trimmed(struct memory_control *control, const struct op *op,
@@ -137,6 +143,7 @@ void memory_control_turn(struct memory_control *control, bool may_propose)
         return;
     }
     struct memory_gate gate = gate_of(control);
+    gate.grace_ms = needed_grace_ms(control);
     uint64_t retention_ms = memory_gate_retention_ms(&gate);
     if (retention_ms != 0 && may_forget(control)) {
         forgetter_forget(control->forgetter, retention_ms);
@@ -149,6 +156,9 @@ void memory_control_turn(struct memory_control *control, bool may_propose)
 enum status memory_control_admit(struct memory_control *control, const struct op *op,
                                  struct memory_claim *out_claim)
 {
+    if (op->adopt) {
+        note_grace(control, op->grace_ms);
+    }
     if (is_roomy(control) && op->key_count == 1) {
         out_claim->growth_len = ONE_KEY_COST_MAX;
         control->growth_len += ONE_KEY_COST_MAX;
@@ -210,6 +220,20 @@ static void replan(struct memory_control *control, uint64_t memory_len)
 static bool is_roomy(const struct memory_control *control)
 {
     return control->growth_len < control->roomy_len;
+}
+
+static void note_grace(struct memory_control *control, uint64_t grace_ms)
+{
+    uint64_t retention_ms = fsm_settings(replica_fsm(control->replica))->tombstone_retention_ms;
+    if (grace_ms >= needed_grace_ms(control) && grace_ms <= retention_ms) {
+        control->grace_ms = grace_ms;
+        control->grace_until_ns = view_now_ns(control->view) + ms_to_ns(retention_ms);
+    }
+}
+
+static uint64_t needed_grace_ms(const struct memory_control *control)
+{
+    return view_now_ns(control->view) < control->grace_until_ns ? control->grace_ms : 0;
 }
 
 static enum status admit(struct memory_control *control, const struct op *op,

@@ -273,6 +273,49 @@ UNIT_WITH(test_dispatch_memory__tombstones_within_their_share_stay, bed_set_up, 
     }
 }
 
+/* Ends leases for so long, at a rate that fills about a tenth of the budget in each second. */
+static void end_leases_for(struct sim *sim, uint64_t duration_ms, unsigned *count)
+{
+    uint64_t end_ns = sim->clock.now_ns + duration_ms * SIM_MS;
+    for (; sim->clock.now_ns < end_ns; *count += BULK_COUNT) {
+        struct bed_call claim = bed_call_of(PROTO_METHOD_CLAIM, "", "me");
+        assert_int_equal(in_bulk(bed_leader(sim), claim, *count).outcome, OUTCOME_KIND_GRANTED);
+        (void)in_bulk(bed_leader(sim), bed_call_of(PROTO_METHOD_RELEASE, "", "me"), *count);
+        bed_run(sim, 100);
+    }
+}
+
+static enum outcome_kind adopt(struct sim *sim, const char *key, uint64_t grace_ms)
+{
+    struct bed_call claim = call_in("pool", PROTO_METHOD_CLAIM, key, "gateway");
+    claim.asked.op.adopt = true;
+    claim.asked.op.grace_ms = grace_ms;
+    return finish(&sim->nodes[BED_SPARE], claim).outcome;
+}
+
+UNIT_WITH(test_dispatch_memory__tombstones_exceed_their_share_for_a_grace, bed_set_up,
+          bed_tear_down)
+{
+    struct sim *sim = *state;
+    unsigned count = 0;
+    set_memory(sim, MEMORY_LEN);
+    end_leases_for(sim, 10000, &count);
+    assert_int_equal(adopt(sim, "orphan", 6000), OUTCOME_KIND_GRACE);
+    assert_int_equal(adopt(sim, "other", 100), OUTCOME_KIND_GRANTED);
+    end_leases_for(sim, 10000, &count);
+    assert_int_equal(adopt(sim, "orphan", 6000), OUTCOME_KIND_GRANTED);
+    assert_in_range(percent_used(sim), 43, 85);
+
+    /* A grace that does not fit takes no room from new leases. */
+    assert_int_equal(adopt(sim, "third", 600000), OUTCOME_KIND_GRACE);
+    end_leases_for(sim, 10000, &count);
+    assert_in_range(percent_used(sim), 70, 90);
+
+    bed_run(sim, settings_default().tombstone_retention_ms);
+    end_leases_for(sim, 10000, &count);
+    assert_in_range(percent_used(sim), 25, 42);
+}
+
 UNIT_WITH(test_dispatch_memory__departures_give_way, bed_set_up, bed_tear_down)
 {
     set_memory(*state, MEMORY_LEN);
