@@ -124,6 +124,8 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("slow")
         if item.path.parent.name == "holders":
             item.add_marker("own_core")
+        if item.path.name.startswith("test_dashboard"):  # several browsers starve each other
+            item.add_marker(pytest.mark.xdist_group("browser"))
         if choice not in ("quick", "short"):
             item.add_marker(pytest.mark.timeout(0), append=False)
     if choice != "long":

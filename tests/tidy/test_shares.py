@@ -63,4 +63,5 @@ def test_each_case_is_in_one_share_which_workers_run_whole():
     assert sorted(case for share in shares for case in share) == sorted(found["claimed"])
 
     passed = lines_after("PASSED ", "-rp", "-n", "2", "--dist", "loadgroup", "--share", COMMIT)
-    assert sorted(passed) == sorted(shares[int(COMMIT, 16) % SHARES])
+    names = [name.removesuffix("@browser") for name in passed]  # xdist adds a case's group
+    assert sorted(names) == sorted(shares[int(COMMIT, 16) % SHARES])

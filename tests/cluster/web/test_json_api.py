@@ -448,6 +448,7 @@ def check_lost_quorum(cluster, token_file):
 
 
 @pytest.mark.silence
+@pytest.mark.own_core
 def case_json_api_limits():
     """A crowd, a reader that does not read, and a node that loses its quorum."""
     with Cluster(3, options=HTTP, ready=False) as cluster:
