@@ -21,6 +21,7 @@ static struct waiter *if_owned_by(struct tree_node *node, struct slice owner);
 void fair_add(struct waiters *waiters, struct waiter *waiter, const struct op *op)
 {
     waiter->fair = true;
+    waiter->continues = op->ordered; /* that shares a ticket only to take over from another wait */
     waiter->ticket_ttl_ns = ms_to_ns(ticket_ttl_ms(op->ttl_ms));
     list_init(&waiter->ready);
     /* An acquire has no destroy flag, so its name begins with the owner. */

@@ -363,6 +363,23 @@ UNIT_WITH(test_router__an_ordered_wait_does_not_overtake_itself, bed_set_up, bed
     assert_true(router_idle(bed->router));
 }
 
+UNIT_WITH(test_router__an_ordered_wait_that_shares_a_ticket_does_not_pause, bed_set_up,
+          bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    uint32_t first = ask_ordered(bed, "a");
+    bed_settle_all(bed);
+    struct proto_request asked = bed_request(bed, PROTO_METHOD_ACQUIRE, "k", "a");
+    asked.wait_ms = 50000;
+    asked.op.remote = asked.op.ordered = asked.op.ticket = asked.op.may_share_ticket = true;
+    uint32_t second = submit(bed, &asked);
+    bed_settle_all(bed);
+    bed_abandon(bed, first);
+    bed_release(bed, "k", "holder");
+    bed_settle_all(bed); /* no time passes */
+    assert_int_equal(bed->calls[second].outcome, OUTCOME_KIND_GRANTED);
+}
+
 /* --- behind a heavy tenant */
 
 /* Fills the window with takes, and leaves `count` more waiting. Returns the number of the next
