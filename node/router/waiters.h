@@ -112,9 +112,11 @@ void waiters_changed(struct waiters *waiters, const struct changes *changes);
  * claims. */
 void waiters_wake(struct waiters *waiters, uint64_t index, const struct wakeup *wakeup);
 
-/* Lets the acquires of this owner and key be resubmitted at once, if they are in the pause that
- * waiters_fair.c describes. */
-void waiters_end_pause(struct waiters *waiters, const struct op *op);
+/* Returns true during the pause that waiters_fair.c describes. Only waiters_next() ends it. */
+bool waiters_are_pausing(const struct waiters *waiters);
+
+/* Returns true if acquires with the namespace, key and owner of `op` wait for that pause to end. */
+bool waiters_pause_for(const struct waiters *waiters, const struct op *op);
 
 /* Returns the request of a waiting acquire with the namespace, key and owner of `op`, or NULL. */
 void *waiters_ticket_user(const struct waiters *waiters, const struct op *op);

@@ -11,9 +11,12 @@
 #include "node/router/waiters_internal.h"
 
 #define RENEWALS_PER_TTL 3u
-#define PAUSE_NS_MAX     (20u * NS_PER_MS) /* well above the round trip of a local network */
 
-static void resume(struct waiters *waiters);
+/* A node whose round trip to the leader is longer than this wins no race. It stays below the time
+ * after which `hold` passes a ticket that stands still (client/cli/hold/queue_watch.c). */
+#define PAUSE_NS_MAX (80u * NS_PER_MS)
+
+static uint64_t draw_pause_ns(uint64_t now_ns);
 static void wake_waiter(struct waiters *waiters, struct waiter *waiter);
 static struct waiter *first_of_owner(const struct queue *queue, struct slice owner);
 static struct waiter *if_owned_by(struct tree_node *node, struct slice owner);
@@ -84,19 +87,20 @@ void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position
 void fair_time_pause(struct waiters *waiters, uint64_t now_ns)
 {
     if (waiters->resume_ns == 0 && !list_empty(&waiters->paused)) {
-        waiters->resume_ns = now_ns + hash64(0, &now_ns, sizeof now_ns) % PAUSE_NS_MAX;
+        waiters->resume_ns = now_ns + draw_pause_ns(now_ns);
     }
     if (now_ns >= waiters->resume_ns) {
-        resume(waiters);
+        for (struct list *link; (link = list_pop(&waiters->paused)) != nullptr;) {
+            list_append(&waiters->woken, link);
+        }
+        waiters->resume_ns = 0;
     }
 }
 
-void fair_end_pause(struct waiters *waiters, const struct queue *queue, struct slice owner)
+bool fair_is_ready_namesake(const struct queue *queue, struct slice owner)
 {
     const struct waiter *first = first_of_owner(queue, owner);
-    if (first != nullptr && first->has_namesakes && first->state == WAITER_STATE_READY) {
-        resume(waiters);
-    }
+    return first != nullptr && first->has_namesakes && first->state == WAITER_STATE_READY;
 }
 
 struct waiter *fair_next(struct waiters *waiters)
@@ -120,12 +124,12 @@ struct waiter *fair_ticket_user(const struct queue *queue, struct slice owner)
     return waiter;
 }
 
-static void resume(struct waiters *waiters)
+/* Returns the cube of a random fraction, times the longest pause. So half of the pauses take less
+ * than an eighth of that. */
+static uint64_t draw_pause_ns(uint64_t now_ns)
 {
-    for (struct list *link; (link = list_pop(&waiters->paused)) != nullptr;) {
-        list_append(&waiters->woken, link);
-    }
-    waiters->resume_ns = 0;
+    uint64_t percent = hash64(0, &now_ns, sizeof now_ns) % 100;
+    return PAUSE_NS_MAX * percent * percent * percent / (UINT64_C(100) * 100 * 100);
 }
 
 /* If the waiter's last wake-up is later than its last refusal, lets it ask again ahead of those

@@ -132,8 +132,8 @@ void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position
 /* Sets the end of the pause of the waiters in `paused`, or resumes them if it has come. */
 void fair_time_pause(struct waiters *waiters, uint64_t now_ns);
 
-/* Ends that pause if this owner's first waiter for the queue's key is in it. */
-void fair_end_pause(struct waiters *waiters, const struct queue *queue, struct slice owner);
+/* Returns true if this owner's first waiter for the queue's key is ready, and has namesakes. */
+bool fair_is_ready_namesake(const struct queue *queue, struct slice owner);
 
 /* Returns the ready waiter to resubmit next, or NULL. */
 struct waiter *fair_next(struct waiters *waiters);

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from distant_clusters import DelayingProxy
 from harness import Cluster, check, check_time, wait_until
 from held_commands import WAITS, Queues, leave, run
 
@@ -98,8 +99,9 @@ def case_namesake_shares(rounds, remote):
 
 
 @pytest.mark.rounds(60, long=400)
-@pytest.mark.parametrize("rivals", [0, 1])
-def case_namesakes_at_two_nodes(rounds, rivals):
+@pytest.mark.parametrize(("rivals", "round_trip_ms", "share"),
+                         [(0, 0, 0.1), (1, 0, 0.1), (0, 30, 0.01)])
+def case_namesakes_at_two_nodes(rounds, rivals, round_trip_ms, share):
     """Two loops at the leader do not keep out a loop of their owner at a follower. With a rival
     between their turns, they wait with a ticket."""
     turns = []
@@ -111,12 +113,19 @@ def case_namesakes_at_two_nodes(rounds, rivals):
             if owner == "same":
                 turns.append(node)
 
-    with Cluster(3) as cluster, ThreadPoolExecutor(4) as threads:
+    with Cluster(3, ready=False) as cluster, ThreadPoolExecutor(4) as threads:
+        for node in cluster.nodes:
+            node.proxy = DelayingProxy(node.port, cluster.source_of)
+        cluster.start()
+        cluster.wait_ready()
+        for node in cluster.nodes:
+            node.proxy.delay_s = round_trip_ms / 2000
         leader, follower = cluster.leader(), cluster.followers()[0]
         list(threads.map(contend, (follower, leader, leader, leader),
                          ["same"] * 3 + ["rival"] * rivals))
-    check(turns.count(follower) >= rounds / 10, f"the follower got {turns.count(follower)} turns")
-    return turns.count(follower)
+    won = turns[2:rounds].count(follower)  # the loops neither begin nor end together
+    check(won >= rounds * share, f"the follower got {won} turns")
+    return won
 
 
 def enter_outer(queues, outer, inner):

@@ -380,6 +380,50 @@ UNIT_WITH(test_router__an_ordered_wait_that_shares_a_ticket_does_not_pause, bed_
     assert_int_equal(bed->calls[second].outcome, OUTCOME_KIND_GRANTED);
 }
 
+static uint32_t ask_only_new(struct bed *bed, uint64_t wait_ms)
+{
+    struct proto_request asked = bed_request(bed, PROTO_METHOD_ACQUIRE, "k", "holder");
+    asked.wait_ms = wait_ms;
+    asked.only_new = true;
+    uint32_t call = submit(bed, &asked);
+    bed_settle_all(bed);
+    return call;
+}
+
+UNIT_WITH(test_router__a_new_namesake_waits_for_the_pause, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    uint64_t longest_ms = 0;
+    for (unsigned i = 0; i < 100; i++) {
+        uint32_t waiter = ask_only_new(bed, 50000);
+        bed_release(bed, "k", "holder");
+        uint32_t late = ask_only_new(bed, 0);
+        for (unsigned ms = 0; ms < 80 && bed->calls[late].replies == 0; ms++) {
+            bed_run(bed, 1);
+            bed_settle_all(bed);
+        }
+        assert_int_equal(bed->calls[waiter].outcome, OUTCOME_KIND_GRANTED);
+        assert_int_equal(bed->calls[late].outcome, OUTCOME_KIND_HELD);
+        longest_ms = max_u64(longest_ms, bed->calls[waiter].waited_ms);
+        bed_run(bed, 1);
+    }
+    assert_true(longest_ms > 40);
+    assert_true(router_idle(bed->router));
+}
+
+UNIT_WITH(test_router__a_pause_outlives_its_waiter, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    uint32_t waiter = ask_only_new(bed, 50000);
+    bed_release(bed, "k", "holder");
+    uint32_t late = ask_only_new(bed, 0);
+    bed_abandon(bed, waiter);
+    bed_run(bed, 80);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[late].outcome, OUTCOME_KIND_GRANTED);
+    assert_true(router_idle(bed->router));
+}
+
 /* --- behind a heavy tenant */
 
 /* Fills the window with takes, and leaves `count` more waiting. Returns the number of the next
