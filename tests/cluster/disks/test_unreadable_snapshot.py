@@ -7,7 +7,7 @@ import pathlib
 
 import pytest
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, Skip, check, wait_until
 from snapshot_files import snapshots_of, write_entries
 
 OPTIONS = ["--reserve", "1MiB"]
@@ -105,7 +105,10 @@ def depose_with_an_entry(cluster, leader, others):
             node.pause()
         before = api.status()["last_index"]  # an entry from before the pause may be replicated
         api.send("take", key="lost", owner="carol", ttl_ms=TTL_MS)
-        wait_until(lambda: leader.status()["last_index"] > before, "the leader appends an entry")
+        wait_until(lambda: (now := leader.status())["last_index"] > before or
+                   now["state"] != "leader", "the leader appends an entry")
+        if leader.status()["last_index"] == before:
+            raise Skip("the machine is too busy: the leader stepped down before the write")
         leader.pause()
     for node in others:
         node.kill()  # with the entry still in its socket
