@@ -88,8 +88,8 @@ def test_with_a_contested_gil_a_renewal_neither_polls_nor_starts_a_thread(client
             handovers.append(name)
             threading.Event().wait(0.3)
 
-    def extend(row, outcome):
-        real_extend(row, outcome)
+    def extend(*arguments):
+        real_extend(*arguments)
         renewals.put(handovers.copy())
         handovers.clear()
 
