@@ -11,6 +11,7 @@
 #include "node/why/ends.h"
 
 struct callers;
+struct fsm;
 
 /* A client's call, at the moment at which it begins or ends. */
 struct seen_call {
@@ -30,7 +31,8 @@ void callers_end(struct callers *callers, const struct seen_call *call,
 /* Once a second, logs who has waited for long or has fallen silent. `ends` may be NULL. */
 void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now_ns);
 
-/* Names the processes of the answer's leases and tickets, and adds the other waiters. */
-void callers_report(struct callers *callers, struct answer *answer);
+/* Names the processes of the answer's leases and tickets, and adds the other waiters. `fsm` is NULL
+ * on a node without a table. */
+void callers_report(struct callers *callers, const struct fsm *fsm, struct answer *answer);
 
 #endif

@@ -270,3 +270,16 @@ def case_refused_claim_is_no_waiter():
             check(not contenders(key), f"{key}: {contenders(key)}")
         cluster.cli(node, "claim", "twice")
         check(len(contenders("twice")) == 1, f"a caller that polls: {contenders('twice')}")
+
+
+def case_hold_that_waits_for_itself_is_listed():
+    """Its owner's lease refuses it, so it has no ticket."""
+    with Cluster(1) as cluster:
+        node, tenure = cluster.nodes[0], cluster.program("tenure")
+        hold = [tenure, "hold", "k", "--socket", node.socket_path]
+        with subprocess.Popen([*hold, "--", *hold, "--", "true"]) as outer:
+            try:
+                wait_until(lambda: [row["key"] for row in cluster.cli_json(
+                    node, "describe", "--why")[1]["contenders"]] == ["k"], "the key is listed")
+            finally:
+                outer.terminate()

@@ -47,7 +47,7 @@ def case_dashboard_hold_is_one_grant() -> None:
 
 
 def case_dashboard_counts_each_waiter_once() -> None:
-    """Processes with one owner name count singly while they poll, and once with a ticket."""
+    """Processes with one owner name count as one waiter, with a ticket or without."""
     with open_dashboard() as (browser, cluster, node, api), contextlib.ExitStack() as stack:
         def start() -> Held:
             return stack.enter_context(Held(cluster, node, "f", "--fair", "--owner", "X", *WAITS))
@@ -64,11 +64,11 @@ def case_dashboard_counts_each_waiter_once() -> None:
         check(first.line().startswith("in "), "the command did not run")
         start()
         start()
-        check_waiting("2")
+        check_waiting("1")
 
-        # Another owner gets the key. The two processes then share a ticket, and stop polling.
+        # Another owner gets the key. The two processes then share a ticket.
         api.send("acquire", key="f", owner="Y", ttl_ms=HOUR_MS, wait_ms=55_000, deadline_ms=60_000)
-        browser.wait_for("#queue-note", "3 waiting")
+        browser.wait_for("#queue-note", "2 waiting")
         leave(first)
         wait_until(lambda: [share["owner"] for share in json.loads(
             get(node, "/api/shares", ns="default", key="f")[1])["shares"]] == ["X"], "a ticket")

@@ -98,7 +98,7 @@ static const struct why_row *describe(struct bed *bed, uint32_t count)
 {
     answer_init(&bed->answer, &bed->asked, slice_text("n1"), bed->now_ns);
     ends_report(bed->ends, &bed->answer);
-    callers_report(bed->callers, &bed->answer);
+    callers_report(bed->callers, nullptr, &bed->answer);
     answer_finish(&bed->answer, false);
     assert_int_equal(bed->answer.count, count + 2);
     return bed->answer.rows;
@@ -252,7 +252,7 @@ static uint64_t holder_pid(struct bed *bed, const char *owner, uint64_t token)
     answer_init(&bed->answer, &bed->asked, slice_text("n1"), bed->now_ns);
     answer_add(&bed->answer, &(struct why_row){WHY_LIST_CALLERS, bed->item.key, slice_text(owner),
                                                .token = token});
-    callers_report(bed->callers, &bed->answer);
+    callers_report(bed->callers, nullptr, &bed->answer);
     answer_finish(&bed->answer, false);
     return bed->answer.rows[0].process.pid;
 }
