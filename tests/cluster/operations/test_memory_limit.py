@@ -271,7 +271,8 @@ def case_memory_refusal_is_not_taken_for_a_full_queue(waiter):
         leak_to(node, 15, "tickets")
         leak_until_refused(node)
         if waiter == "command":
-            code, _, error = cluster.cli(node, "acquire", *names, "me", "--ttl", "1m", "--wait=1h")
+            code, _, error = cluster.cli(node, "acquire", *names, "me", "--ttl", "1m", "--wait=1h",
+                                         "--meta", "m" * 1000)  # a smaller ticket might still fit
             check(code == 3 and ",tickets" in error, f"{code}: {error}")
             return
         release = threading.Timer(1, cluster.cli, (node, "release", *names, "holder"))
