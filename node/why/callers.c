@@ -7,7 +7,6 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/list.h"
 #include "fsm/codec/changes.h"
-#include "fsm/fsm.h"
 #include "node/why/routine.h"
 
 #define BUCKETS       16384u
@@ -485,16 +484,8 @@ void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now
     }
 }
 
-/* Returns true if the waiter's own owner holds the key. That refuses a request with `only_new`, and
- * leaves it no ticket. */
-static bool is_behind_own_lease(const struct record *wait, const struct fsm *fsm)
-{
-    struct lease_view lease;
-    return fsm != nullptr && fsm_query_owner(fsm, wait->ns, wait->key, fsm_clock_ms(fsm), &lease) &&
-           slice_equal(lease.owner, wait->owner);
-}
-
-static void report_wait(const struct record *wait, const struct fsm *fsm, struct answer *answer)
+static void report_wait(const struct record *wait, const struct lease_lookup *leases,
+                        struct answer *answer)
 {
     const struct proto_request *asked = answer->asked;
     bool is_asked =
@@ -503,10 +494,12 @@ static void report_wait(const struct record *wait, const struct fsm *fsm, struct
                                 asked->prefix)
             : slice_equal(wait->key, asked->op.keys[0].key) ||
                   permit_tags_have(wait->permit_tags, permit_tag(asked->op.keys[0].key));
-    /* A ticket stands only in the queues up to the key that refuses it, but waits for all. */
+    /* A ticket stands only in the queues up to the key that refuses it, but waits for all. A
+     * request with `only_new` has no ticket while its own owner holds the key. */
     bool is_listed =
         !wait->has_ticket ||
-        (wait->count > 0 && (asked->op.key_count == 1 || is_behind_own_lease(wait, fsm)));
+        (wait->count > 0 && (asked->op.key_count == 1 ||
+                             leases->holds(leases->ctx, wait->ns, wait->key, wait->owner)));
     /* A caller that was refused once may have given up. */
     bool waits = wait->count > 0 || wait->has_retried;
     if (is_asked && is_listed && waits && !wait->is_hidden &&
@@ -578,7 +571,8 @@ static void link_lease(const struct callers *callers, struct report *report, uin
     }
 }
 
-void callers_report(struct callers *callers, const struct fsm *fsm, struct answer *answer)
+void callers_report(struct callers *callers, const struct lease_lookup *leases,
+                    struct answer *answer)
 {
     struct slice ns = answer->asked->op.ns;
     struct report report = {.answer = answer};
@@ -602,7 +596,7 @@ void callers_report(struct callers *callers, const struct fsm *fsm, struct answe
         for (const struct list *link = list->next; link != list; link = link->next) {
             const struct record *record = CONTAINER_OF_CONST(link, struct record, link);
             if (slice_equal(record->ns, ns) && record->kind == KIND_WAIT) {
-                report_wait(record, fsm, answer);
+                report_wait(record, leases, answer);
             } else if (answer->asked->op.key_count == 1 && slice_equal(record->ns, ns)) {
                 report_holder(callers, record, &report);
             }

@@ -11,7 +11,6 @@
 #include "node/why/ends.h"
 
 struct callers;
-struct fsm;
 
 /* A client's call, at the moment at which it begins or ends. */
 struct seen_call {
@@ -31,8 +30,14 @@ void callers_end(struct callers *callers, const struct seen_call *call,
 /* Once a second, logs who has waited for long or has fallen silent. `ends` may be NULL. */
 void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now_ns);
 
-/* Names the processes of the answer's leases and tickets, and adds the other waiters. `fsm` is NULL
- * on a node without a table. */
-void callers_report(struct callers *callers, const struct fsm *fsm, struct answer *answer);
+/* Asks this node's table whether `owner` holds `key`. */
+struct lease_lookup {
+    bool (*holds)(const void *ctx, struct slice ns, struct slice key, struct slice owner);
+    const void *ctx;
+};
+
+/* Names the processes of the answer's leases and tickets, and adds the other waiters. */
+void callers_report(struct callers *callers, const struct lease_lookup *leases,
+                    struct answer *answer);
 
 #endif

@@ -6,6 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+static bool holds_nothing(const void *, struct slice, struct slice, struct slice)
+{
+    return false;
+}
+
+static const struct lease_lookup no_leases = {.holds = holds_nothing};
+
 struct bed {
     struct lease_log log;
     struct callers *callers;
@@ -98,7 +105,7 @@ static const struct why_row *describe(struct bed *bed, uint32_t count)
 {
     answer_init(&bed->answer, &bed->asked, slice_text("n1"), bed->now_ns);
     ends_report(bed->ends, &bed->answer);
-    callers_report(bed->callers, nullptr, &bed->answer);
+    callers_report(bed->callers, &no_leases, &bed->answer);
     answer_finish(&bed->answer, false);
     assert_int_equal(bed->answer.count, count + 2);
     return bed->answer.rows;
@@ -252,7 +259,7 @@ static uint64_t holder_pid(struct bed *bed, const char *owner, uint64_t token)
     answer_init(&bed->answer, &bed->asked, slice_text("n1"), bed->now_ns);
     answer_add(&bed->answer, &(struct why_row){WHY_LIST_CALLERS, bed->item.key, slice_text(owner),
                                                .token = token});
-    callers_report(bed->callers, nullptr, &bed->answer);
+    callers_report(bed->callers, &no_leases, &bed->answer);
     answer_finish(&bed->answer, false);
     return bed->answer.rows[0].process.pid;
 }
