@@ -39,7 +39,7 @@ SECONDS_PER_SEED = {
 }
 
 # The parts of scripts/check, with their minutes.
-PARTS = {"builds": 15, "pure": 25, "real": 10, "sanitizers": 10, "own_core": 20, "static": 8,
+PARTS = {"builds": 15, "pure": 25, "real": 10, "sanitizers": 10, "own_core": 45, "static": 8,
          "counts": 5, "openssl_4": 5, "pythons": 10}
 ENGINE_PARTS = {"engine": 25, "containers": 20}
 
@@ -108,7 +108,7 @@ def all_steps(seed: int) -> list[Step]:
     """The benchmarks come last, since they rewrite their page."""
     debug = ("dev", "all")
     return [
-        Step("all", 100, "scripts/check --all", (root, engine)),
+        Step("all", 60, "scripts/check --all", (root, engine)),
         *(Step(f"part/{name}", minutes, f"scripts/check --part {name}",
                (root, engine) if name in ENGINE_PARTS else (root,))
           for name, minutes in (PARTS | ENGINE_PARTS).items()),
