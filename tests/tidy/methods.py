@@ -53,7 +53,7 @@ def read_sources():
     import tenure.aio
     names = set(dir(tenure.Client)) & set(dir(tenure.aio.Client))
     # The client sends `close_channel` by itself.
-    channels = read("client/python/tenure/_internal/rpc/channels.py")
+    channels = read("client/python/tenure/_internal/rpc/remote/channels.py")
     names |= set(re.findall(r'Request\("(\w+)"', channels))
     return {**sources, "python": "".join(f"def {name}(" for name in names)}
 

@@ -6,7 +6,7 @@ import pytest
 
 from tenure import Item
 from tenure._internal.protocol.protocol import Request
-from tenure._internal.rpc import channels
+from tenure._internal.rpc.remote import channels
 from tenure._internal.rpc.call import Call
 
 pytestmark = pytest.mark.pure

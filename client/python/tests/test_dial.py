@@ -7,8 +7,8 @@ import socket
 import pytest
 
 from tenure import UnavailableError, now_ns
-from tenure._internal.rpc.dial import Dial
-from tenure._internal.rpc.nodes import Node, Nodes
+from tenure._internal.rpc.remote.dial import Dial
+from tenure._internal.rpc.remote.nodes import Node, Nodes
 from tenure._internal.rpc.tasks import TASKS
 
 pytestmark = pytest.mark.pure

@@ -18,13 +18,13 @@ import pytest
 from harness import Cluster
 from keeper_bed import WAIT_S, wait_for
 from tenure import Client, DeniedError, UnavailableError, aio
-from tenure._internal.rpc.borrowers import Borrowers
-from tenure._internal.rpc.dial import Dial
-from tenure._internal.rpc.nodes import Nodes
-from tenure._internal.rpc.pace import DialPermit, Pace
+from tenure._internal.rpc.remote.borrowers import Borrowers
+from tenure._internal.rpc.remote.dial import Dial
+from tenure._internal.rpc.remote.nodes import Nodes
+from tenure._internal.rpc.remote.pace import DialPermit, Pace
 from tenure._internal.rpc.process import process_stamp
-from tenure._internal.rpc.remote import RemoteConnection
-from tenure._internal.rpc.tls import TlsStream
+from tenure._internal.rpc.remote.remote import RemoteConnection
+from tenure._internal.rpc.remote.tls import TlsStream
 from test_aio import until
 
 
@@ -446,7 +446,7 @@ def test_interrupts_that_skip_all_cleanup_do_not_block_the_queue(served, monkeyp
         with monkeypatch.context() as patch:
             for owner, name in ((Dial, "_start"), (DialPermit, "end"), (Borrowers, "leave")):
                 patch.setattr(owner, name, interrupt)
-            patch.setattr("tenure._internal.rpc.pace._STOPPED_NS", 0)
+            patch.setattr("tenure._internal.rpc.remote.pace._STOPPED_NS", 0)
             for _ in range(4):
                 kept.append(pytest.raises(KeyboardInterrupt, client.hello))
         assert client.hello()
@@ -461,7 +461,7 @@ def test_a_stopped_event_loop_holds_up_no_other(served, link, monkeypatch):
     client = aio.Client(url_of(served, address_of(path)), deadline_ms=20_000)
     with contextlib.closing(asyncio.new_event_loop()) as stopped:
         with monkeypatch.context() as patch:  # On a busy machine it could seem to stop too early.
-            patch.setattr("tenure._internal.rpc.pace._STOPPED_NS", WAIT_S * 10**9)
+            patch.setattr("tenure._internal.rpc.remote.pace._STOPPED_NS", WAIT_S * 10**9)
             calls = stopped.run_until_complete(begin())
             stopped.run_until_complete(until(lambda: path.accepted))
         path.is_silent = False

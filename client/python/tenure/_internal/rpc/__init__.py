@@ -5,10 +5,7 @@
     driver      waits for one call; ``pipeline`` puts many on one connection
     call        the rules for a request's deadline, errors and repeats, without I/O
     connection  requests to a socket, and replies to their calls; ``pool`` keeps the idle ones
-    remote      what the network port adds: ``tls``, ``channels``, and ``dial`` among ``nodes``;
-                ``borrowers`` lets few callers dial at a time, and ``pace`` only one in an outage;
-                ``handshakes`` keeps those that a caller leaves unfinished for the next, and
-                ``distance`` tells how far away the node is
+    remote      what the network port adds
 
 They wait only through a ``runtime``, which is ``threads`` or ``tasks``.
 """

@@ -12,11 +12,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from tenure._internal.rpc.borrowers import Urgency
 from tenure._internal.rpc.call import Call, not_connected, not_submitted
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
+from tenure._internal.rpc.remote.borrowers import Urgency
 from tenure._internal.rpc.runtime import SLICE_S, try_spawn
 from tenure._internal.rpc.slots import Lane, LaneSlots
 from tenure.errors import TenureError, UnavailableError

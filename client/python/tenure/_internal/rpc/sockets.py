@@ -20,7 +20,8 @@ from tenure._internal.rpc.process import after_fork
 from tenure._internal.rpc.runtime import socket_class
 from tenure.errors import DeniedError, IncompatibleError, TenureError, UnavailableError
 
-_USERS = ("connection", "distance", "driver", "login", "remote", "tls")  # of sockets
+# The modules that use sockets.
+_USERS = ("connection", "driver", "remote.distance", "remote.login", "remote.remote", "remote.tls")
 _OURS = frozenset((__name__, socket.__name__, "ssl", *(f"{__package__}.{one}" for one in _USERS)))
 _OPERATIONS = ("__init__", "setblocking", "connect", "send", "recv", "shutdown")
 _NO_DESCRIPTOR = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))

@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import RENEWALS, Call
-from tenure._internal.rpc.channels import may_shorten
 from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.remote.channels import may_shorten
 from tenure._internal.rpc.runtime import Latch, Runtime, Work, try_spawn
 
 

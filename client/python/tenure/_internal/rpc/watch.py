@@ -19,9 +19,9 @@ from tenure._internal.rpc import answers
 from tenure._internal.rpc.call import PROBE_NUMBER, Call, retryable
 from tenure._internal.rpc.connection import PROBE, Connection
 from tenure._internal.rpc.driver import Driver
-from tenure._internal.rpc.login import TokenConnection
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NS_PER_MS, now_ns
+from tenure._internal.rpc.remote.login import TokenConnection
 from tenure._internal.rpc.runtime import SLICE_S
 from tenure.results import Change, ListAgain
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from tenure._internal.rpc.connection import Connection
 
 if TYPE_CHECKING:
-    from tenure._internal.rpc.dial import Attempts  # A local client does without it.
+    from tenure._internal.rpc.remote.dial import Attempts  # A local client does without it.
 
 _LEADERLESS_MAX = 128  # connections to a node without a leader that stay open while callers dial
 

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 
 from tenure._internal.rpc.call import jitter, not_connected, not_submitted, retryable
 from tenure._internal.rpc.connection import Connection
-from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
 from tenure._internal.rpc.process import NS_PER_MS, fork_guard, now_ns
+from tenure._internal.rpc.remote.nodes import SILENCE_NS, Address, Node, Nodes
 from tenure._internal.rpc.runtime import Runtime, is_ready
 from tenure._internal.rpc.slots import open_files_max
 from tenure._internal.rpc.sockets import connection_count

@@ -18,17 +18,18 @@ from typing import Protocol
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import (
-    NO_CLUSTER_HINT,
     LEASE_WRITES,
+    NO_CLUSTER_HINT,
     Reply,
     has_unknown_outcome,
     pack_request,
 )
 from tenure._internal.protocol.reader import BrokenReply
 from tenure._internal.rpc.call import PROBE_NUMBER, Call, jitter, not_connected
-from tenure._internal.rpc.channels import Channel, Channels
 from tenure._internal.rpc.connection import PROBE, RECEIVE_LEN, Connection
-from tenure._internal.rpc.dial import (
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, fork_guard, now_ns, process_stamp
+from tenure._internal.rpc.remote.channels import Channel, Channels
+from tenure._internal.rpc.remote.dial import (
     BACKOFF_NS_MAX,
     SEARCH_NS,
     Attempt,
@@ -36,19 +37,18 @@ from tenure._internal.rpc.dial import (
     Login,
     UntrustedError,
 )
-from tenure._internal.rpc.distance import path_ns
-from tenure._internal.rpc.handshakes import Handshakes
-from tenure._internal.rpc.login import Credentials, TokenConnection, TokenFile
-from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
-from tenure._internal.rpc.pace import DialPermit, Pace
-from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, fork_guard, now_ns, process_stamp
+from tenure._internal.rpc.remote.distance import path_ns
+from tenure._internal.rpc.remote.handshakes import Handshakes
+from tenure._internal.rpc.remote.login import Credentials, TokenConnection, TokenFile
+from tenure._internal.rpc.remote.nodes import SILENCE_NS, Address, Node, Nodes
+from tenure._internal.rpc.remote.pace import DialPermit, Pace
+from tenure._internal.rpc.remote.tls import TlsStream
 from tenure._internal.rpc.runtime import Runtime, is_ready, socket_class, try_spawn
 from tenure._internal.rpc.sockets import (
     ignoring_kernel_errors,
     lack_of_descriptors,
     raise_if_foreign,
 )
-from tenure._internal.rpc.tls import TlsStream
 from tenure._internal.rpc.url import Url
 from tenure.errors import IncompatibleError, TenureError, UnavailableError, UnknownError
 from tenure.results import Fields

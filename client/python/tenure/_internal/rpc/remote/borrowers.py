@@ -16,9 +16,9 @@ from collections.abc import Awaitable, Callable
 
 from tenure._internal.rpc.call import not_connected, not_submitted
 from tenure._internal.rpc.connection import Connection
-from tenure._internal.rpc.handshakes import Handshakes
-from tenure._internal.rpc.pace import Pace
 from tenure._internal.rpc.process import NS_PER_MS, now_ns
+from tenure._internal.rpc.remote.handshakes import Handshakes
+from tenure._internal.rpc.remote.pace import Pace
 from tenure._internal.rpc.runtime import Latch
 from tenure.errors import TenureError
 

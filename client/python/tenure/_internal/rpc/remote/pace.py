@@ -15,12 +15,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure._internal.rpc.call import PAUSE_NS_MAX, retryable
-from tenure._internal.rpc.distance import Distance
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
+from tenure._internal.rpc.remote.distance import Distance
 from tenure.errors import TenureError, UnavailableError
 
 if TYPE_CHECKING:
-    from tenure._internal.rpc.nodes import Nodes  # A local client does without it.
+    from tenure._internal.rpc.remote.nodes import Nodes  # A local client does without it.
 
 _STOPPED_NS = 250 * NS_PER_MS  # A searcher that runs takes a step every 20 ms.
 _PAUSE_MS_PER_ATTEMPT = 25  # So a lasting outage costs 40 attempts a second at most.
