@@ -36,7 +36,7 @@ from lock_sim_states import check_flags
 from tenure import Kind
 from tenure._internal.keeper import lock_errors
 from tenure._internal.keeper.acquisition import _IN_DOUBT, Acquisition
-from tenure._internal.keeper.renewer import _renewers, held_rows
+from tenure._internal.keeper.lock_renewer import _renewers, held_rows
 from tenure._internal.rpc.process import private_random
 from virtual_time import NS_PER_MS, World
 

@@ -16,7 +16,7 @@ from keeper_bed import LONG_MS, wait_for
 from proxy import Proxy
 from tenure import Client, aio
 from tenure._internal.lease.releasing import Release
-from tenure._internal.rpc import threads, waiting
+from tenure._internal.rpc import threads, wait_for_key
 
 PROGRAM = Path(__file__).with_name("crowds.py")
 FRONT = 17  # of the line for a lock
@@ -70,8 +70,8 @@ def test_few_threads_of_a_crowd_wait_at_the_network_port_through_a_restart(monke
         with client.lock("box", ttl_ms=LONG_MS, fair=True) as lease:
             tokens.append(lease.token)
 
-    at_node, tokens, is_released, ask = set(), [], False, waiting._Waiter._ask
-    monkeypatch.setattr(waiting._Waiter, "_ask", record)
+    at_node, tokens, is_released, ask = set(), [], False, wait_for_key._Waiter._ask
+    monkeypatch.setattr(wait_for_key._Waiter, "_ask", record)
     crowd = [threading.Thread(target=lock, daemon=True) for _ in range(100)]
     with Cluster(1, with_api=True) as cluster:
         with Client(cluster.url(token_file=cluster.token_file()), deadline_ms=60_000) as client:

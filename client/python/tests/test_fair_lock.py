@@ -177,7 +177,7 @@ def test_each_reader_has_its_own_ttl_and_a_dead_holder_frees_its_share():
 
 
 def test_a_waiter_keeps_its_place_across_calls_and_a_restart(threads, monkeypatch):
-    monkeypatch.setattr("tenure._internal.rpc.waiting.WAIT_MS_MAX", 10)
+    monkeypatch.setattr("tenure._internal.rpc.wait_for_key.WAIT_MS_MAX", 10)
     with MemoryNode() as node, tenure.Client(node.socket_path) as client:
         order, lock = [], client.semaphore("box", limit=1, ttl_ms=LONG_MS)
         with lock:

@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from tenure import InvalidError, Kind, LockTimeoutError, Permit, TenureError, aio
-from tenure._internal.rpc import lines, slots, tasks, waiting
+from tenure._internal.rpc import lines, slots, tasks, wait_for_key
 from tenure.testing import Limits
 from virtual_time import Fault
 
@@ -30,7 +30,7 @@ ASKS = {
 @pytest.fixture
 def remote(monkeypatch):
     """The waits work as at the network port, which the node in memory lacks."""
-    monkeypatch.setattr(waiting._Waiter, "_is_remote", lambda _: True)
+    monkeypatch.setattr(wait_for_key._Waiter, "_is_remote", lambda _: True)
 
 
 @pytest.fixture

@@ -68,7 +68,7 @@ def test_a_ticket_stays_only_if_asked_to(client):
 
 
 def test_a_long_wait_keeps_its_ticket_across_calls(client, threads, monkeypatch):
-    monkeypatch.setattr("tenure._internal.rpc.waiting.WAIT_MS_MAX", 20)
+    monkeypatch.setattr("tenure._internal.rpc.wait_for_key.WAIT_MS_MAX", 20)
     client.claim("box", ttl_ms=LONG_MS, owner="you")
     wait = partial(client.acquire, "box", ttl_ms=LONG_MS, wait_ms=600_000)
     [waiting] = line_up(threads, client, "box", [wait])

@@ -8,7 +8,7 @@ import pytest
 
 from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, outlast
 from tenure import LockLostError, UnavailableError, aio
-from tenure._internal.keeper.renewer import Renewer
+from tenure._internal.keeper.lock_renewer import Renewer
 from virtual_time import Fault
 
 
@@ -73,7 +73,7 @@ async def test_slow_renewals_of_long_locks_do_not_delay_a_short_one(world):
 
 
 async def test_a_retry_goes_before_renewals_that_have_more_time_left(world, monkeypatch):
-    monkeypatch.setattr("tenure._internal.keeper.renewer._BATCH_MAX", 1)
+    monkeypatch.setattr("tenure._internal.keeper.lock_renewer._BATCH_MAX", 1)
     client, lost, leases = world.client(), [], []
     for number in range(5):
         leases.append(await client.lock(f"{number}", ttl_ms=12_000, on_lost=lost.append).acquire())

@@ -16,7 +16,7 @@ import pytest
 import tenure
 from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, outlast
 from tenure import LockLostError
-from tenure._internal.keeper.renewer import Renewer, Row
+from tenure._internal.keeper.lock_renewer import Renewer, Row
 from virtual_time import Fault
 
 TTL_MS = 2 * KEPT_MS  # A takeover leaves a third of it.

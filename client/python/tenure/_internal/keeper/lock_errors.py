@@ -6,7 +6,7 @@ import contextlib
 from collections import deque
 from typing import TYPE_CHECKING
 
-from tenure._internal.keeper.renewer import Row
+from tenure._internal.keeper.lock_renewer import Row
 from tenure._internal.protocol.protocol import DescriptionPage, Request
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.process import NEVER_NS, now_ns

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tenure._internal.keeper.held import PAUSE_NS
 from tenure._internal.keeper.teardown import Teardown
+from tenure._internal.keeper.teardown_renewer import PAUSE_NS
 from tenure._internal.lease.keeping import Kept, Mark
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request

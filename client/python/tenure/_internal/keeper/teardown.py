@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-from tenure._internal.keeper.held import PAUSE_NS, Held, left_ms
+from tenure._internal.keeper.teardown_renewer import PAUSE_NS, Held, left_ms
 from tenure._internal.lease.holding import NOWHERE
 from tenure._internal.lease.marker_claim import MarkerClaim
 from tenure._internal.protocol import rules

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from tenure._internal.protocol.protocol import Request, Result
 from tenure._internal.protocol.rules import DEADLINE_MS_MAX, WAIT_MS_MAX
+from tenure._internal.rpc.active_waits import Wait, check_process, is_shutdown
 from tenure._internal.rpc.blocked_loop import warn_if_on_loop
 from tenure._internal.rpc.call import LEADERLESS, Call, is_repeatable, retryable
 from tenure._internal.rpc.driver import Driver
@@ -19,7 +20,6 @@ from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import slice_s
 from tenure._internal.rpc.slots import Lane, Slot
-from tenure._internal.rpc.waits import Wait, check_process, is_shutdown
 from tenure.errors import TenureError, UnavailableError, UnknownError
 from tenure.results import Kind, Outcome
 
