@@ -99,7 +99,7 @@ def test_a_read_only_mount_is_not_recursive_in_the_spelling_that_docker_knows(tm
 
 @pytest.mark.parametrize("network, host", [("ab", "10.0.1.2"), ("abcdef012345", "10.0.0.2")])
 def test_a_network_is_found_by_name_or_else_by_id(monkeypatch, network, host):
-    monkeypatch.setattr("tenure.sandbox.docker_network.uses_docker_resolver", lambda: False)
+    monkeypatch.setattr("tenure.sandbox.docker.network.uses_docker_resolver", lambda: False)
     networks = json.dumps({"Networks": {
         "first": {"NetworkID": "abcdef0123456789", "IPAddress": "10.0.0.2"},
         "ab": {"NetworkID": "0123", "IPAddress": "10.0.1.2"}}})

@@ -10,8 +10,9 @@ import os
 import re
 from collections.abc import Awaitable, Callable, Sequence
 
-from tenure.sandbox import _log, docker_config
+from tenure.sandbox import _log
 from tenure.sandbox.config import invalid
+from tenure.sandbox.docker.config import read_proxies
 from tenure.sandbox.spec import Spec
 
 _ENV_LINE_LEN_MAX = 16_000  # characters; Docker reads at most 64 KiB for a line of --env-file
@@ -103,7 +104,7 @@ class HostProxies:
 
     async def _configured_with_login(self, names: Sequence[str]) -> dict[str, str]:
         """The entry of the engine's address takes the place of the entry "default"."""
-        entries = docker_config.read_proxies(self._docker)
+        entries = read_proxies(self._docker)
         entry = entries.get("default", {})
         if entries.keys() - {"default"} and "@" in str([*entries.values()]):
             host = await self._run("context", "inspect", "--format={{.Endpoints.docker.Host}}")

@@ -27,17 +27,14 @@ from subprocess import DEVNULL, PIPE, STDOUT
 from typing import Any
 
 from tenure.duration import Duration
-from tenure.sandbox import (
-    _log,
-    docker_config,
-    docker_env,
-    docker_network,
-    docker_podman,
-    http_client,
-)
+from tenure.sandbox import _log, http_client
 from tenure.sandbox.backend import Health, Instance, check_name, fleet_mark, is_foreign
 from tenure.sandbox.config import invalid, milliseconds
-from tenure.sandbox.docker_network import LOOPBACK
+from tenure.sandbox.docker import config as docker_config
+from tenure.sandbox.docker import env as docker_env
+from tenure.sandbox.docker import network as docker_network
+from tenure.sandbox.docker import podman as docker_podman
+from tenure.sandbox.docker.network import LOOPBACK
 from tenure.sandbox.errors import BackendError, NotReadyError, SandboxError
 from tenure.sandbox.spec import Mount, Spec
 
