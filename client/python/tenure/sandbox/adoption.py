@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from tenure import now_ns
 from tenure.sandbox.backend import Health, Instance
 from tenure.sandbox.config import Config
-from tenure.sandbox.handover import Handover
+from tenure.sandbox.leave.handover import Handover
 from tenure.sandbox.registry import NS_PER_MS, Registry
 
 _WAIT_INTERVALS = 4  # another pool needs up to two for step 2, and may be two late

@@ -21,9 +21,9 @@ from tenure.sandbox import _log
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend
 from tenure.sandbox.config import DAY_MS, Config
 from tenure.sandbox.errors import CapacityError
-from tenure.sandbox.handover import BATCH_COUNT
 from tenure.sandbox.health import RECORD_OWNER
 from tenure.sandbox.layout import user_key
+from tenure.sandbox.leave.handover import BATCH_COUNT
 from tenure.sandbox.registry import Entry, Registry
 from tenure.sandbox.turn import has_turns_elsewhere
 

@@ -19,8 +19,8 @@ from itertools import batched
 from tenure import State, TenureError, aio
 from tenure.sandbox import _log
 from tenure.sandbox.backend import BoundedBackend, Instance
-from tenure.sandbox.handover import BATCH_COUNT
 from tenure.sandbox.health import ready_key
+from tenure.sandbox.leave.handover import BATCH_COUNT
 from tenure.sandbox.registry import Registry
 from tenure.sandbox.stopper import Stopper
 

@@ -14,10 +14,10 @@ from tenure.sandbox.config import Config
 from tenure.sandbox.errors import BackendError, BusyError, ClosedError
 from tenure.sandbox.eviction import Evictor
 from tenure.sandbox.fleet import FleetBackend
-from tenure.sandbox.handover import Handovers
 from tenure.sandbox.health import HealthChecker
+from tenure.sandbox.leave.handover import Handovers
+from tenure.sandbox.leave.peers import Peers
 from tenure.sandbox.outage import Downtime, Outage
-from tenure.sandbox.peers import Peers
 from tenure.sandbox.planner import Plan, Planner
 from tenure.sandbox.quota import Quota, Slot
 from tenure.sandbox.registry import Registry

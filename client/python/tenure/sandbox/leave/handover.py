@@ -17,7 +17,7 @@ from itertools import batched
 from tenure import Item, Lease, TenureError, aio, now_ns
 from tenure.sandbox.config import DAY_MS
 from tenure.sandbox.health import RECORD_OWNER
-from tenure.sandbox.peers import Peers
+from tenure.sandbox.leave.peers import Peers
 from tenure.sandbox.registry import NS_PER_MS, Entry
 
 _PREFIX = "idle/"

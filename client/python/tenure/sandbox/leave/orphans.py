@@ -18,8 +18,8 @@ from tenure.sandbox.config import Config
 from tenure.sandbox.ends import EndReason
 from tenure.sandbox.errors import BackendError
 from tenure.sandbox.fleet import FleetBackend
-from tenure.sandbox.handover import BATCH_COUNT, Handovers
-from tenure.sandbox.peers import Peers
+from tenure.sandbox.leave.handover import BATCH_COUNT, Handovers
+from tenure.sandbox.leave.peers import Peers
 from tenure.sandbox.registry import NS_PER_MS, Registry
 from tenure.sandbox.stopper import Stopper
 from tenure.sandbox.turn import read_turns

@@ -28,9 +28,9 @@ from tenure.sandbox import _log
 from tenure.sandbox.ends import EndReason
 from tenure.sandbox.errors import BackendError
 from tenure.sandbox.fleet import FleetBackend
-from tenure.sandbox.handover import Exit, Handover, Handovers
-from tenure.sandbox.orphans import OrphanSweep
-from tenure.sandbox.peers import Peers
+from tenure.sandbox.leave.handover import Exit, Handover, Handovers
+from tenure.sandbox.leave.orphans import OrphanSweep
+from tenure.sandbox.leave.peers import Peers
 from tenure.sandbox.reaper import Reaper
 from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
 from tenure.sandbox.stopper import STOPS_MAX, Stopper

@@ -1,0 +1,1 @@
+"""How a pool leaves its fleet. ``shutdown`` has the steps, and names the module of each."""
