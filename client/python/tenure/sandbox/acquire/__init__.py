@@ -26,9 +26,9 @@ from tenure.sandbox.acquire.request import PAUSE_S_MIN, Parts, Request
 from tenure.sandbox.acquire.rollback import Rollback
 from tenure.sandbox.acquire.room import admit, make_room
 from tenure.sandbox.backend import Instance
-from tenure.sandbox.budget import BUDGET, Budget, Delay
 from tenure.sandbox.ends import EndReason
 from tenure.sandbox.errors import BackendError, ClosedError
+from tenure.sandbox.limits.budget import BUDGET, Budget, Delay
 from tenure.sandbox.registry import AsyncSandbox, Entry
 from tenure.sandbox.turn import Connection, TurnLease
 

@@ -9,20 +9,20 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from tenure import now_ns
-from tenure.sandbox.budget import Budget
 from tenure.sandbox.config import Config
 from tenure.sandbox.errors import BackendError, BusyError, ClosedError
-from tenure.sandbox.eviction import Evictor
 from tenure.sandbox.fleet import FleetBackend
 from tenure.sandbox.health import HealthChecker
 from tenure.sandbox.leave.handover import Handovers
 from tenure.sandbox.leave.peers import Peers
+from tenure.sandbox.limits.budget import Budget
+from tenure.sandbox.limits.eviction import Evictor
+from tenure.sandbox.limits.quota import Quota, Slot
+from tenure.sandbox.limits.throttle import Throttle
 from tenure.sandbox.outage import Downtime, Outage
 from tenure.sandbox.planner import Plan, Planner
-from tenure.sandbox.quota import Quota, Slot
 from tenure.sandbox.registry import Registry
 from tenure.sandbox.stopper import Stopper
-from tenure.sandbox.throttle import Throttle
 from tenure.sandbox.turn import TurnLease
 
 PAUSE_S_MIN = 0.005

@@ -14,11 +14,11 @@ from tenure.sandbox.adoption import Adoption
 from tenure.sandbox.config import Config
 from tenure.sandbox.ends import EndReason
 from tenure.sandbox.leave.handover import Handovers
-from tenure.sandbox.quota import FLEET_KEY, SLOT_PREFIX
+from tenure.sandbox.limits.quota import FLEET_KEY, SLOT_PREFIX
+from tenure.sandbox.limits.throttle import Throttle
 from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
 from tenure.sandbox.shielding import shield
 from tenure.sandbox.stopper import Stopper
-from tenure.sandbox.throttle import Throttle
 
 _CANDIDATES_MAX = 1000  # whose leases one call reads
 _GUESSES_MAX = 8  # of this gateway's sandboxes that are tried before a search

@@ -7,7 +7,7 @@ import collections
 import contextlib
 from collections.abc import AsyncIterator
 
-from tenure.sandbox.budget import BUDGET
+from tenure.sandbox.limits.budget import BUDGET
 
 _CALLS_MAX = 8
 _PLACE_S = 5
