@@ -7,7 +7,7 @@ import types
 
 from days_world import NS_PER_S, Process
 
-from tenure import _deerflow_breaker
+from tenure.deerflow import _breaker
 from tenure._internal.rpc import connection, threads
 from tenure._internal.rpc.process import NEVER_NS
 
@@ -81,6 +81,6 @@ def take_over_waits():
         return is_readable
 
     connection.read_poller, connection._SLICE_MS = read_poller, 600_000
-    threads.time = _deerflow_breaker.time = types.SimpleNamespace(sleep=wait)
-    _deerflow_breaker.new_thread = lambda work, name: work
-    _deerflow_breaker.start_thread = lambda work: threading.current_thread().process.spawn(work)
+    threads.time = _breaker.time = types.SimpleNamespace(sleep=wait)
+    _breaker.new_thread = lambda work, name: work
+    _breaker.start_thread = lambda work: threading.current_thread().process.spawn(work)

@@ -10,7 +10,7 @@ import secrets
 import pytest
 
 import tenure
-from tenure import _deerflow_ledger
+from tenure.deerflow import _ledger
 from tenure.testing import ManualClock, MemoryNode
 
 DAY_MS = 86_400_000
@@ -35,7 +35,7 @@ class Steps:
 class Bed:
     def __init__(self, node, clock, kind):
         self.node, self.clock, self.kind = node, clock, kind
-        self.client = tenure.Client(node.socket_path, owner=_deerflow_ledger.OWNER)
+        self.client = tenure.Client(node.socket_path, owner=_ledger.OWNER)
 
     def ledger(self, hard_limit=1, client=None):
         return self.kind(client or Steps(self.client), hard_limit=hard_limit, key_prefix="test:",
@@ -51,7 +51,7 @@ class Bed:
 
 
 @contextlib.contextmanager
-def new_bed(kind=_deerflow_ledger.CapacityLedger):
+def new_bed(kind=_ledger.CapacityLedger):
     clock = ManualClock()
     with MemoryNode(clock=clock) as node, (made := Bed(node, clock, kind)).client:
         yield made
@@ -98,7 +98,7 @@ TRACK_START = "        if lease is None:\n            # The node never"
 ], ids=["releasing before tracking", "not rechecking ready"])
 def test_the_limit_holds_and_does_not_without_its_safeguard(bed, check, right, wrong):
     check(bed)
-    source, names = inspect.getsource(_deerflow_ledger), {}
+    source, names = inspect.getsource(_ledger), {}
     assert source.count(right) == 1
     exec(source.replace(right, wrong), names)
     with new_bed(names["CapacityLedger"]) as planted, pytest.raises(AssertionError):
@@ -182,5 +182,5 @@ def test_another_limit_and_a_node_that_is_away_are_errors(bed):
 
 
 def test_every_key_prefix_has_a_namespace_of_its_own():
-    names = [_deerflow_ledger.namespace_of("a" * length + ":") for length in (1, 51, 52, 64)]
+    names = [_ledger.namespace_of("a" * length + ":") for length in (1, 51, 52, 64)]
     assert names[0] == "a:e2b-capacity" and len(set(names)) == 4 and max(map(len, names)) == 64

@@ -15,7 +15,7 @@ import deerflow_shape
 import tenure
 from harness import wait_until
 from relay import Relay
-from tenure import _deerflow_breaker, _deerflow_ledger
+from tenure.deerflow import _breaker, _ledger
 from tenure.testing import MemoryNode
 
 deerflow_shape.provide()
@@ -49,7 +49,7 @@ def store(node):
 @pytest.fixture
 def long_gap(monkeypatch):
     """A single call is tried again after a gap, which a busy machine's pause would exceed."""
-    monkeypatch.setattr(_deerflow_breaker, "_GAP_MS", 60_000)
+    monkeypatch.setattr(_breaker, "_GAP_MS", 60_000)
 
 
 def new_store(path, deadline_ms=DEADLINE_MS):
@@ -58,8 +58,8 @@ def new_store(path, deadline_ms=DEADLINE_MS):
 
 
 def new_ledger(path):
-    client = tenure.Client(path, owner=_deerflow_ledger.OWNER, deadline_ms=DEADLINE_MS)
-    return contextlib.closing(_deerflow_ledger.CapacityLedger(
+    client = tenure.Client(path, owner=_ledger.OWNER, deadline_ms=DEADLINE_MS)
+    return contextlib.closing(_ledger.CapacityLedger(
         client, hard_limit=1, key_prefix="test", status=str, error=OwnershipBackendError))
 
 
@@ -124,9 +124,9 @@ def test_single_calls_outlast_a_restart_that_takes_over_a_deadline(node, store):
 
 
 def test_one_lost_request_does_not_end_a_loop(node, store, monkeypatch):
-    monkeypatch.setattr(_deerflow_breaker, "_DOUBT_MS", DEADLINE_MS)  # for a busy machine
-    opened, start = threading.Event(), _deerflow_breaker.start_thread
-    monkeypatch.setattr(_deerflow_breaker, "start_thread", lambda thread: (
+    monkeypatch.setattr(_breaker, "_DOUBT_MS", DEADLINE_MS)  # for a busy machine
+    opened, start = threading.Event(), _breaker.start_thread
+    monkeypatch.setattr(_breaker, "start_thread", lambda thread: (
         threading.Timer(0.2, start, [thread]).start(), opened.set()))
     with node.silent():
         assert has_waited(store.owner, "first")
@@ -168,7 +168,7 @@ def test_turns_outlast_a_probe_that_needs_over_a_second(node):
 
 
 def test_turn_is_served_before_the_probe_has_its_answer(node, store, monkeypatch):
-    monkeypatch.setattr(_deerflow_breaker, "start_thread", lambda thread: None)
+    monkeypatch.setattr(_breaker, "start_thread", lambda thread: None)
     node.stop()
     while has_waited(store.release, "first"):
         pass
@@ -179,7 +179,7 @@ def test_turn_is_served_before_the_probe_has_its_answer(node, store, monkeypatch
 
 
 def test_renewals_that_were_not_tried_are_made_when_the_node_returns(node, store, monkeypatch):
-    monkeypatch.setattr(_deerflow_breaker, "KEYS_MAX", 20)
+    monkeypatch.setattr(_breaker, "KEYS_MAX", 20)
     with tenure.Client(node.socket_path) as client:
         client.claim_many(SANDBOXES, ttl_ms=60_000, owner="gateway")
         client.take(taken := SANDBOXES[1], ttl_ms=60_000, owner="peer")
@@ -197,8 +197,8 @@ def test_renewals_that_were_not_tried_are_made_when_the_node_returns(node, store
 
 
 def test_renewals_are_sent_while_every_answer_comes_too_late(node, tmp_path, monkeypatch):
-    monkeypatch.setattr(_deerflow_breaker, "KEYS_MAX", 3)
-    monkeypatch.setattr(_deerflow_breaker, "_PROBE_DEADLINE_MS", 1000)
+    monkeypatch.setattr(_breaker, "KEYS_MAX", 3)
+    monkeypatch.setattr(_breaker, "_PROBE_DEADLINE_MS", 1000)
     with Relay(tmp_path / "relay", node.socket_path) as relay, new_store(relay.path) as store:
         with tenure.Client(node.socket_path) as client:
             client.claim_many(SANDBOXES[:6], ttl_ms=60_000, owner="gateway")
@@ -278,7 +278,7 @@ def test_forked_child_is_served_at_once(node, store):
 
 
 def test_probe_of_a_store_that_nobody_uses_ends(node, store, monkeypatch):
-    monkeypatch.setattr(_deerflow_breaker, "_UNUSED_NS", 0)
+    monkeypatch.setattr(_breaker, "_UNUSED_NS", 0)
     node.stop()
     assert has_waited(store.owner, "first")
     wait_until(lambda: not probes(), "the probe ends")

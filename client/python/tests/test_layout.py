@@ -25,10 +25,8 @@ LAYERS = [
     ("tenure._internal.keeper",),
     ("tenure._internal",),
 ]
-TOP = {"__init__", "client", "deerflow", "derived", "duration", "election", "errors", "events",
-       "keeper", "lock", "reservation", "results", "teardown", "watch",
-       "_deerflow_breaker", "_deerflow_hook", "_deerflow_ledger", "_deerflow_shape",
-       "_deerflow_store", "_deerflow_version"}
+TOP = {"__init__", "client", "derived", "duration", "election", "errors", "events", "keeper",
+       "lock", "reservation", "results", "teardown", "watch"}
 MODULES = {
     ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts).removesuffix(".__init__"): path
     for path in PACKAGE.rglob("*.py")

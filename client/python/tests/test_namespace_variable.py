@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import tenure
 from tenure import Client, aio
-from tenure._deerflow_store import RaftOwnershipStore
+from tenure.deerflow._store import RaftOwnershipStore
 from tenure.sandbox import AsyncPool, DockerBackend, Pool
 from tenure.testing import RealNode
 

@@ -40,17 +40,17 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
-from tenure._deerflow_hook import cancel_waiting, run_when_safe
-from tenure._deerflow_ledger import OWNER, CapacityLedger, namespace_of
-from tenure._deerflow_version import check_built, check_members, expecting_known_version
 from tenure._internal.rpc import url as client_url
 from tenure._internal.rpc.remote.login import TokenFile
 from tenure.client import Client
+from tenure.deerflow._hook import cancel_waiting, run_when_safe
+from tenure.deerflow._ledger import OWNER, CapacityLedger, namespace_of
+from tenure.deerflow._version import check_built, check_members, expecting_known_version
 from tenure.errors import InvalidError, TenureError, UnavailableError, UnknownError
 
 if TYPE_CHECKING:
-    from tenure._deerflow_shape import OwnershipBackendError, RenewOutcome, SandboxOwnershipStore
-    from tenure._deerflow_store import RaftOwnershipStore
+    from tenure.deerflow._shape import OwnershipBackendError, RenewOutcome, SandboxOwnershipStore
+    from tenure.deerflow._store import RaftOwnershipStore
 
 __all__ = [
     "OwnershipBackendError",
@@ -84,7 +84,7 @@ def __getattr__(name: str) -> Any:
     if name in _FROM_STORE:
         with contextlib.suppress(ModuleNotFoundError):
             importlib.import_module(_AIO)  # first, since a waiting install() needs the store
-        return getattr(importlib.import_module("tenure._deerflow_store"), name)
+        return getattr(importlib.import_module("tenure.deerflow._store"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
@@ -224,7 +224,7 @@ def _replace(
 def _build_store(
     module: Any, url: StoreUrl, *, owner_id: str, ttl_seconds: float, key_prefix: str = KEY_PREFIX
 ) -> RaftOwnershipStore:
-    from tenure._deerflow_store import RaftOwnershipStore
+    from tenure.deerflow._store import RaftOwnershipStore
 
     if not issubclass(RaftOwnershipStore, module.SandboxOwnershipStore):
         raise ImportError(  # DeerFlow would not catch the errors of such a store.

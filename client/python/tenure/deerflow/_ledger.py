@@ -23,9 +23,9 @@ import hashlib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from tenure._deerflow_breaker import Breaker
 from tenure._internal.protocol import rules
 from tenure.client import Client
+from tenure.deerflow._breaker import Breaker
 from tenure.errors import TenureError
 from tenure.results import Kind, Lease, Outcome, Permit
 

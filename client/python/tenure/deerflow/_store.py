@@ -16,11 +16,11 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
-from tenure._deerflow_breaker import Breaker
 from tenure._internal.protocol.rules import DEADLINE_MS_MIN
 from tenure._internal.rpc.default_namespace import NOT_GIVEN
 from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure.client import Client
+from tenure.deerflow._breaker import Breaker
 from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.results import Kind, Outcome, State
@@ -28,7 +28,7 @@ from tenure.results import Kind, Outcome, State
 logger = logging.getLogger(__name__)
 
 if TYPE_CHECKING:
-    from tenure._deerflow_shape import OwnershipBackendError, RenewOutcome, SandboxOwnershipStore
+    from tenure.deerflow._shape import OwnershipBackendError, RenewOutcome, SandboxOwnershipStore
 else:
     try:  # from the provider, which catches these classes wherever DeerFlow defines them
         from deerflow.community.aio_sandbox.aio_sandbox_provider import (
@@ -43,7 +43,7 @@ else:
             "OwnershipBackendError, which DeerFlow would not recognise",
             missing,
         )
-        from tenure._deerflow_shape import (
+        from tenure.deerflow._shape import (
             OwnershipBackendError,
             RenewOutcome,
             SandboxOwnershipStore,
