@@ -25,7 +25,7 @@ def fleet(world):
 def start(fleet, monkeypatch):
     """Starts a pool under that boot id. None: it uses the engine of another machine."""
     async def start_pool(engine, boot_id):
-        monkeypatch.setattr("tenure.sandbox.leave.peers._read_boot_id", lambda: boot_id, raising=False)
+        monkeypatch.setattr("tenure.sandbox.leave.peers._read_boot_id", lambda: boot_id)
         fleet.backend, engine.is_local = engine, boot_id is not None
         return await fleet.pool(**DEFAULTS)
     return start_pool

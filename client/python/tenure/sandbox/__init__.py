@@ -9,8 +9,8 @@
         with pool.turn("alice", "thread-1") as sandbox:
             ...  # talk to sandbox.url
 
-``AsyncPool`` is the implementation, and ``Pool`` runs it for blocking callers. Both use only the
-public Tenure client. Guide: docs/sandbox-pool.md. Reference: docs/pool-reference.md.
+``AsyncPool`` is the implementation, and ``Pool`` runs it for blocking callers.
+Guide: docs/sandbox-pool.md. Reference: docs/pool-reference.md.
 """
 
 from __future__ import annotations

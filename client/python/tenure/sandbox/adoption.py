@@ -1,4 +1,4 @@
-"""Chooses the orphans that a pool with a ``capacity`` claims.
+"""Adopts orphans: ``Adopter`` claims them, and ``Adoption`` chooses which if there is a capacity.
 
 A pool stops what it owns beyond its capacity, and a full one stops a sandbox for each new one. So
 it leaves orphans to the pools with more room. It cannot see their room, so it gives them time:
@@ -15,15 +15,21 @@ then stops it at once.
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import batched
 
-from tenure import now_ns
+from tenure import Item, Lease, Outcome, State, aio, now_ns
+from tenure.sandbox import _log
 from tenure.sandbox.backend import Health, Instance
 from tenure.sandbox.config import Config
-from tenure.sandbox.leave.handover import Handover
-from tenure.sandbox.registry import NS_PER_MS, Registry
+from tenure.sandbox.ends import EndReason
+from tenure.sandbox.leave.handover import BATCH_COUNT, Exit, Handover, Handovers
+from tenure.sandbox.leave.peers import POOL_PREFIX
+from tenure.sandbox.registry import NS_PER_MS, Custody, Entry, Registry
+from tenure.sandbox.stopper import Stopper
 
 _WAIT_INTERVALS = 4  # another pool needs up to two for step 2, and may be two late
 
@@ -132,3 +138,141 @@ class Adoption:
         """An acquire that is under way will need a place too."""
         registry = self._registry
         return registry.count_owned() + sum(key not in registry.entries for key in registry.queues)
+
+
+@dataclass
+class Adopter:
+    """Claims the listed sandboxes that have no owner, and enters them in the registry."""
+
+    _client: aio.Client
+    _registry: Registry
+    _stopper: Stopper
+    _handovers: Handovers
+    _adoption: Adoption
+    _config: Config
+
+    def __post_init__(self) -> None:
+        # Otherwise one pass could release, as stale, the lease that another has just claimed.
+        self._adopting = asyncio.Lock()
+        self._has_adopted_garbage = False
+
+    async def adopt(self, listed: Sequence[Instance]) -> tuple[list[Instance], int | None]:
+        """Returns the orphans that it has found, and when to try a refused claim again."""
+        async with self._adopting:
+            orphans = await self._find_orphans(listed)
+            return orphans, await self._adopt_orphans(orphans, fleet_size=len(listed))
+
+    def take_garbage_flag(self) -> bool:
+        """True if a sandbox that is due to be stopped has been adopted since the last call."""
+        flag, self._has_adopted_garbage = self._has_adopted_garbage, False
+        return flag
+
+    def _is_unknown(self, instance: Instance) -> bool:
+        return instance.id not in self._registry.entries and not self._registry.is_busy(instance.id)
+
+    async def _find_orphans(self, instances: Sequence[Instance]) -> list[Instance]:
+        """The sandboxes of live gateways cost no write. A lease of this pool that it does not keep
+        is released, so that the grace applies: a restore may have brought it back, although
+        another gateway has taken the sandbox since."""
+        orphans = []
+        for batch in batched(list(filter(self._is_unknown, instances)), BATCH_COUNT):
+            for instance, lease in zip(batch, await self._client.owners([one.id for one in batch])):
+                if lease is not None and lease.owner != self._client.owner_id:
+                    self._registry.settle(lease.key)
+                    self._registry.ends.unconfirmed.pop(lease.key, None)  # its owner reports it
+                elif self._is_unknown(instance):
+                    orphans.append(instance)
+                    if lease is not None and lease.state is State.OWN:
+                        await self._release_stale(lease)
+        return orphans
+
+    async def _release_stale(self, lease: Lease) -> None:
+        """The guard spares a lease that an acquire has got since the read."""
+        registry = self._registry
+        async with registry.locked(lease.key):
+            if lease.key not in registry.entries and not registry.keeper.holds(lease.key):
+                await self._client.release(lease.key, if_token=lease.token)
+
+    async def _adopt_orphans(self, orphans: list[Instance], fleet_size: int) -> int | None:
+        """Returns when a claim that was refused for its grace is to be tried again.
+
+        Pools that wake together choose the same orphans. Those that lose choose again at once,
+        because the winner would fill up while they wait for a slow backend's next list.
+        """
+        retries_ns = []
+        while True:
+            # After the claim, any pool may prune these records.
+            handovers = await self._handovers.read([instance.id for instance in orphans])
+            taken = set()
+            for batch in batched(await self._choose(orphans, handovers, fleet_size), BATCH_COUNT):
+                for outcome in await self._claim(batch, handovers):
+                    if outcome.grace_ms_left is not None:
+                        retries_ns.append(end_ns := now_ns() + outcome.grace_ms_left * NS_PER_MS)
+                        self._adoption.note_grace(outcome.key, end_ns)
+                    elif outcome.holder and outcome.holder.owner != self._client.owner_id:
+                        taken.add(outcome.key)
+            if not taken or self._config.capacity is None:
+                return min(retries_ns, default=None)
+            orphans = await self._find_orphans([one for one in orphans if one.id not in taken])
+
+    async def _choose(
+        self, orphans: list[Instance], handovers: Mapping[str, Handover], fleet_size: int
+    ) -> list[Instance]:
+        if (capacity := self._config.capacity) is None:
+            return orphans
+        pools = (await self._client.count(prefix=POOL_PREFIX)).count if orphans else 0
+        self._adoption.observe(orphans, handovers)
+        return self._adoption.choose(orphans, capacity, share=fleet_size / max(pools, 1))
+
+    async def _claim(
+        self, chosen: Sequence[Instance], handovers: Mapping[str, Handover]
+    ) -> list[Outcome]:
+        """Adopts them, and returns the refusals."""
+        if not (orphans := list(filter(self._is_unknown, chosen))):
+            return []
+        outcomes = await self._registry.keeper.claim_many(
+            [Item(one.id, identity=bytes.fromhex(one.identity or "") or None) for one in orphans],
+            ttl_ms=self._config.ttl_ms,
+            grace_ms=self._config.grace_ms,
+        )
+        claimed = [instance for instance, outcome in zip(orphans, outcomes) if outcome.ok]
+        try:
+            await self._enter_adopted(claimed, handovers)
+        finally:
+            for instance in claimed:
+                if instance.id not in self._registry.entries:
+                    self._registry.spawn(self._release_unadopted(instance.id))
+        return [outcome for outcome in outcomes if not outcome.ok]
+
+    async def _enter_adopted(
+        self, claimed: Sequence[Instance], handovers: Mapping[str, Handover]
+    ) -> None:
+        """One with a stop record is garbage, because no acquire may hand it out."""
+        registry, recorded = self._registry, await self._stopper.recorded_among(claimed)
+        unknown = filter(self._is_unknown, claimed)
+        adopted = [_orphan_entry(instance, handovers.get(instance.id)) for instance in unknown]
+        for entry in sorted(adopted, key=lambda entry: entry.used_ns):
+            registry.add(entry)
+            is_recorded = entry.instance.id in recorded
+            is_expired = registry.is_expired(entry, self._config.idle_timeout_ms)
+            if is_recorded or (entry.instance.id in handovers and is_expired):
+                reason = EndReason.UNFINISHED_STOP if is_recorded else EndReason.IDLE
+                registry.condemn(entry, reason)
+                self._has_adopted_garbage = True
+            _log.info("adopted sandbox %s", entry.instance.id)
+
+    async def _release_unadopted(self, sandbox_id: str) -> None:
+        """Other work on the id began during the claim, and may end without making an entry."""
+        async with self._registry.locked(sandbox_id):
+            await self._registry.release_unused(sandbox_id)
+
+
+def _orphan_entry(instance: Instance, handover: Handover | None) -> Entry:
+    entry = Entry(
+        replace(instance, health=Health.STARTING),  # only find can report a death
+        garbage_reason=EndReason.NO_IDENTITY if instance.identity is None else None,
+        custody=Custody.ADOPTED,
+    )
+    if handover is not None and handover.incarnation == instance.incarnation:
+        entry.used_ns, entry.is_inherited = handover.used_ns, handover.left_by is Exit.DEFAULT
+    return entry

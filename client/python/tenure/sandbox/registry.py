@@ -29,6 +29,10 @@ _SCAN_AGE_MS = 10  # for which a scan stays valid, per 100 entries
 _LOST_RELEASE_MS = 250  # the deadline for releasing a lease that is not held
 
 
+def has_passed(since_ns: int, timeout_ms: int | None) -> bool:
+    return timeout_ms is not None and now_ns() - since_ns >= timeout_ms * NS_PER_MS
+
+
 class Custody(enum.Enum):
     """Why this gateway answers for a sandbox."""
 
@@ -199,6 +203,11 @@ class Registry:
 
     def is_warm(self, entry: Entry) -> bool:
         return self.owns(entry) and not entry.turns and entry.instance.id not in self.queues
+
+    def is_expired(self, entry: Entry, idle_timeout_ms: int | None) -> bool:
+        """True if the entry is warm, and is garbage or has been idle for too long."""
+        is_old = has_passed(entry.used_ns, idle_timeout_ms)
+        return self.is_warm(entry) and (is_old or entry.garbage_reason is not None)
 
     def warm(self) -> Iterator[Entry]:
         """In the order of ``eviction_order``. Do not await while iterating."""
