@@ -16,6 +16,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
+#include "fsm/base/digits.h"
 #include "fsm/codec/types.h"
 
 #define FIRST_LINE     "tenure-peers 2"
@@ -305,15 +306,7 @@ static bool number_take(struct slice *line, const char *name, uint64_t max, uint
 
 static bool number_decode(struct slice digits, uint64_t max, uint64_t *out_number)
 {
-    uint64_t number = 0;
-    for (size_t i = 0; i < digits.len; i++) {
-        if (digits.base[i] < '0' || digits.base[i] > '9' || number > max / 10) {
-            return false;
-        }
-        number = 10 * number + (digits.base[i] - (unsigned)'0');
-    }
-    *out_number = number;
-    return digits.len > 0 && number <= max;
+    return decimal_parse(digits, out_number) && *out_number <= max;
 }
 
 static bool id_decode(struct slice digits, uint64_t *out_id)

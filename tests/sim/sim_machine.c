@@ -119,11 +119,16 @@ int clock_gettime(clockid_t, struct timespec *out_time)
     return 0;
 }
 
-uint64_t node_wall_s(void)
+uint64_t node_wall_ms(void)
 {
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    return (uint64_t)now.tv_sec;
+    return (uint64_t)now.tv_sec * MS_PER_S + (uint64_t)now.tv_nsec / NS_PER_MS;
+}
+
+uint64_t node_wall_s(void)
+{
+    return node_wall_ms() / MS_PER_S;
 }
 
 uint64_t node_wall_known_s(void)

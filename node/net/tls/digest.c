@@ -5,10 +5,10 @@
 #include "node/net/tls/digest.h"
 
 #include <openssl/sha.h>
+#include <string.h>
 
 #include "fsm/base/check.h"
-
-static void write_hex(struct slice bytes, char *out_hex);
+#include "fsm/base/digits.h"
 
 void digest_sha1_hex(struct slice bytes, char out_hex[DIGEST_SHA1_HEX_LEN])
 {
@@ -16,7 +16,9 @@ void digest_sha1_hex(struct slice bytes, char out_hex[DIGEST_SHA1_HEX_LEN])
     uint8_t sum[SHA_DIGEST_LENGTH];
     CHECK(SHA1_Init(&state) == 1 && SHA1_Update(&state, bytes.base, bytes.len) == 1 &&
           SHA1_Final(sum, &state) == 1);
-    write_hex(slice_from(sum, sizeof sum), out_hex);
+    char text[DIGEST_SHA1_HEX_LEN + 1];
+    hex_encode(sum, sizeof sum, text);
+    memcpy(out_hex, text, DIGEST_SHA1_HEX_LEN);
 }
 
 void digest_sha256(struct slice bytes, uint8_t out_sum[DIGEST_SHA256_LEN])
@@ -30,14 +32,7 @@ void digest_sha256_hex(struct slice bytes, char out_hex[DIGEST_SHA256_HEX_LEN])
 {
     uint8_t sum[DIGEST_SHA256_LEN];
     digest_sha256(bytes, sum);
-    write_hex(slice_from(sum, sizeof sum), out_hex);
-}
-
-static void write_hex(struct slice bytes, char *out_hex)
-{
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < bytes.len; i++) {
-        out_hex[2 * i] = digits[bytes.base[i] >> 4];
-        out_hex[2 * i + 1] = digits[bytes.base[i] & 15];
-    }
+    char text[DIGEST_SHA256_HEX_LEN + 1];
+    hex_encode(sum, sizeof sum, text);
+    memcpy(out_hex, text, DIGEST_SHA256_HEX_LEN);
 }
