@@ -28,14 +28,14 @@ void fair_add(struct waiters *waiters, struct waiter *waiter, const struct op *o
     waiter->ticket_ttl_ns = ms_to_ns(ticket_ttl_ms(op->ttl_ms));
     list_init(&waiter->ready);
     /* An acquire has no destroy flag, so its name begins with the owner. */
-    tree_insert(&waiter->queue->fair, &waiter->kin,
-                slice_from(waiter->kin_name + 1, waiter->owner_len + KIN_LEN_REST - 1));
+    tree_insert(&waiter->queue->fair, &waiter->by_owner,
+                slice_from(waiter->owner_key + 1, waiter->owner_len + OWNER_KEY_LEN_REST - 1));
     waiters->stats.fair++;
 }
 
 void fair_remove(struct waiters *waiters, struct waiter *waiter)
 {
-    tree_remove(&waiter->queue->fair, &waiter->kin);
+    tree_remove(&waiter->queue->fair, &waiter->by_owner);
     waiters->stats.fair--;
 }
 
@@ -63,7 +63,7 @@ void fair_wake(struct waiters *waiters, struct queue *queue, struct slice owner,
                struct position position)
 {
     for (struct waiter *waiter = first_of_owner(queue, owner); waiter != nullptr;
-         waiter = if_owned_by(tree_next(&waiter->kin), owner)) {
+         waiter = if_owned_by(tree_next(&waiter->by_owner), owner)) {
         if (position_before(waiter->woken_at, position)) {
             waiter->woken_at = position;
         }
@@ -75,7 +75,7 @@ void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position
 {
     for (struct tree_node *node = tree_first(&queue->fair); node != nullptr;
          node = tree_next(node)) {
-        struct waiter *waiter = CONTAINER_OF(node, struct waiter, kin);
+        struct waiter *waiter = CONTAINER_OF(node, struct waiter, by_owner);
         /* In another generation of the cluster, positions may be lower than those seen so far. */
         waiter->woken_at = position;
         if (waiter->state == WAITER_STATE_PARKED) {
@@ -119,7 +119,7 @@ struct waiter *fair_ticket_user(const struct queue *queue, struct slice owner)
 {
     struct waiter *waiter = first_of_owner(queue, owner);
     while (waiter != nullptr && waiter->is_behind_own && waiter->state == WAITER_STATE_PARKED) {
-        waiter = if_owned_by(tree_next(&waiter->kin), owner);
+        waiter = if_owned_by(tree_next(&waiter->by_owner), owner);
     }
     return waiter;
 }
@@ -155,8 +155,8 @@ static struct waiter *first_of_owner(const struct queue *queue, struct slice own
 /* Returns the waiter of a node in a queue's tree `fair`, or NULL if it has another owner. */
 static struct waiter *if_owned_by(struct tree_node *node, struct slice owner)
 {
-    struct waiter *waiter = node == nullptr ? nullptr : CONTAINER_OF(node, struct waiter, kin);
+    struct waiter *waiter = node == nullptr ? nullptr : CONTAINER_OF(node, struct waiter, by_owner);
     bool owned = waiter != nullptr &&
-                 slice_equal(slice_from(waiter->kin_name + 1, waiter->owner_len), owner);
+                 slice_equal(slice_from(waiter->owner_key + 1, waiter->owner_len), owner);
     return owned ? waiter : nullptr;
 }

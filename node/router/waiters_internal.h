@@ -12,9 +12,9 @@
 #define SEEN_LEN     12u /* bytes of a log position in a tree key */
 #define NAME_LEN_MAX (KEY_LEN_MAX + 1u + NAMESPACE_LEN_MAX)
 
-/* Bytes in a waiting claim's sort key (waiter.kin_name) besides the owner's name: the destroy flag,
- * a 0 byte and the arrival number. */
-#define KIN_LEN_REST (1u + 1u + ORDER_LEN)
+/* Bytes in a waiting claim's sort key (waiter.owner_key) besides the owner's name: the destroy
+ * flag, a 0 byte and the arrival number. */
+#define OWNER_KEY_LEN_REST (1u + 1u + ORDER_LEN)
 
 enum waiter_state {
     WAITER_STATE_ASKING,
@@ -33,7 +33,7 @@ struct queue {
     struct tree claims; /* claims that are ready for resubmission, by arrival */
     /* A second index of the claims that are ready for resubmission, sorted by destroy flag, owner
      * and arrival. It finds the claims of the key's current holder. */
-    struct tree kin;
+    struct tree claims_by_owner;
     struct tree fair; /* acquires in any state, by owner and arrival */
     /* Borrowed: the resubmitted take or claim that has no answer yet, or NULL. A key has only one
      * at a time. */
@@ -58,7 +58,8 @@ struct waiter {
     /* Node in one of the queue's trees: the refused waiters, or the takes or claims ready to
      * retry. */
     struct tree_node place;
-    struct tree_node kin; /* node in the queue's tree `kin` or, for an acquire, `fair` */
+    /* Node in the queue's tree `claims_by_owner` or, for an acquire, `fair`. */
+    struct tree_node by_owner;
     struct heap_node timer;
     uint64_t timer_ns;
     /* Its arrival number or, if it continues a ticket, that of the ticket's first acquire. */
@@ -89,7 +90,7 @@ struct waiter {
     uint32_t owner_len;
     /* Sort key in the queue's index of claims by owner: the destroy flag, the owner, a 0 byte, and
      * the arrival number. */
-    uint8_t kin_name[];
+    uint8_t owner_key[];
 };
 
 struct waiters {
