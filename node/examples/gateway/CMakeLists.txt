@@ -9,8 +9,8 @@ add_executable(gateway
     error.c
     leases.c
     leave.c
-    line.c
     main.c
+    message.c
     reaper.c
     sandbox.c
     sandbox_process.c

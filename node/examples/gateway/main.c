@@ -29,13 +29,13 @@
 #include "error.h"
 #include "leases.h"
 #include "leave.h"
-#include "line.h"
+#include "message.h"
 #include "reaper.h"
 #include "sandbox.h"
 #include "stopper.h"
 #include "turns.h"
 
-#define DIRECTORY_LEN_MAX (LINE_PATH_LEN_MAX - strlen("/tenure.sock"))
+#define DIRECTORY_LEN_MAX (MESSAGE_PATH_LEN_MAX - strlen("/tenure.sock"))
 #define READY_POLL_MS     500u    /* how long a signal may go unnoticed while the node starts */
 #define SIGNAL_NODE_ENDED SIGUSR1 /* sent by on_node_end() to wake the main thread */
 
@@ -67,7 +67,7 @@ static bool parse_options(int argc, char **argv, struct options *out_options, st
         return false;
     }
     uint64_t idle_ms = 0;
-    if (!line_parse_number(argv[3], &idle_ms) || idle_ms == 0) {
+    if (!message_parse_number(argv[3], &idle_ms) || idle_ms == 0) {
         error_set(error, "IDLE_MS must be a positive number, not \"%s\"", argv[3]);
         return false;
     }
@@ -111,8 +111,8 @@ static void on_node_end(void *ctx, enum tenure_node_end end)
 
 static struct tenure_node *start_node(const struct options *options, struct error *error)
 {
-    char data[sizeof "--data=" + LINE_PATH_LEN_MAX];
-    char socket[sizeof "--socket=" + LINE_PATH_LEN_MAX];
+    char data[sizeof "--data=" + MESSAGE_PATH_LEN_MAX];
+    char socket[sizeof "--socket=" + MESSAGE_PATH_LEN_MAX];
     snprintf(data, sizeof data, "--data=%s/tenure", options->directory);
     snprintf(socket, sizeof socket, "--socket=%s/tenure.sock", options->directory);
 
@@ -163,7 +163,7 @@ static bool wait_until_ready(struct gateway *gateway, struct error *error)
 /* Serves turns until a signal arrives, and lets the running ones finish. */
 static bool serve_turns(struct gateway *gateway, struct error *error)
 {
-    char path[LINE_PATH_LEN_MAX + 1];
+    char path[MESSAGE_PATH_LEN_MAX + 1];
     snprintf(path, sizeof path, "%s/turns.sock", gateway->options.directory);
     struct turns *turns = turns_create(gateway->leases, gateway->sandboxes, path, error);
     if (turns == NULL) {

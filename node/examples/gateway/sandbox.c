@@ -24,7 +24,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "line.h"
+#include "message.h"
 #include "sandbox_process.h"
 #include "timing.h"
 
@@ -32,16 +32,16 @@
 #define EXIT_POLL_MS 5u
 
 /* Leaves room for "/NAME/socket" in the path of a socket. */
-#define DIRECTORY_LEN_MAX (LINE_PATH_LEN_MAX - SANDBOX_NAME_LEN_MAX - strlen("//socket"))
+#define DIRECTORY_LEN_MAX (MESSAGE_PATH_LEN_MAX - SANDBOX_NAME_LEN_MAX - strlen("//socket"))
 
 struct sandboxes {
     const char *directory;
 };
 
 struct paths {
-    char directory[LINE_PATH_LEN_MAX + 1];
-    char socket[LINE_PATH_LEN_MAX + 1];
-    char log[LINE_PATH_LEN_MAX + 1];
+    char directory[MESSAGE_PATH_LEN_MAX + 1];
+    char socket[MESSAGE_PATH_LEN_MAX + 1];
+    char log[MESSAGE_PATH_LEN_MAX + 1];
 };
 
 static struct paths paths_of(const struct sandboxes *sandboxes, const char *name)
@@ -56,7 +56,7 @@ static struct paths paths_of(const struct sandboxes *sandboxes, const char *name
 void sandbox_init(int argc, char **argv)
 {
     uint64_t token = 0;
-    if (argc == 2 && strcmp(argv[0], "sandbox") == 0 && line_parse_number(argv[1], &token)) {
+    if (argc == 2 && strcmp(argv[0], "sandbox") == 0 && message_parse_number(argv[1], &token)) {
         signal(SIGCHLD, SIG_DFL); /* the gateway ignores it, and a child inherits that */
         exit(sandbox_process_run(token));
     }
@@ -175,7 +175,7 @@ static int spawn_self(const posix_spawn_file_actions_t *actions, uint64_t token)
 /* The gateway opens the socket, so that a request can wait in it while the process loads. */
 static bool start_process(const struct paths *paths, int lock, uint64_t token, struct error *error)
 {
-    int listener = line_listen(paths->socket, error);
+    int listener = message_listen(paths->socket, error);
     if (listener < 0) {
         return false;
     }
@@ -225,12 +225,12 @@ bool sandbox_start(struct sandboxes *sandboxes, const char *name, uint64_t token
 static bool request(const struct paths *paths, const char *verb, uint64_t token,
                     uint64_t *out_incarnation, struct error *error)
 {
-    int fd = line_connect(paths->socket, error);
+    int fd = message_connect(paths->socket, error);
     if (fd < 0) {
         return false;
     }
-    struct line answer;
-    bool is_answered = line_send(fd, verb, token, error) && line_receive(fd, &answer, error);
+    struct message answer;
+    bool is_answered = message_send(fd, verb, token, error) && message_receive(fd, &answer, error);
     close(fd);
 
     if (!is_answered) {
@@ -291,7 +291,7 @@ bool sandbox_stop(struct sandboxes *sandboxes, const char *name, uint64_t token,
 
 static int has_sandbox_name(const struct dirent *entry)
 {
-    return line_is_word(entry->d_name);
+    return message_is_word(entry->d_name);
 }
 
 bool sandbox_each(struct sandboxes *sandboxes, sandbox_visit_cb *visit, void *ctx,

@@ -15,7 +15,7 @@
 
 #include <tenure.h>
 
-#include "line.h"
+#include "message.h"
 
 struct process {
     uint64_t incarnation;
@@ -24,7 +24,7 @@ struct process {
 };
 
 /* Returns the word of the answer. */
-static const char *apply_request(struct process *process, const struct line *request)
+static const char *apply_request(struct process *process, const struct message *request)
 {
     bool is_stale = request->number < process->highest_token;
     if (!is_stale) {
@@ -42,15 +42,15 @@ static const char *apply_request(struct process *process, const struct line *req
 /* If the connection fails, the gateway at its other end reports that. */
 static void serve_gateway(struct process *process, int fd)
 {
-    struct line request;
+    struct message request;
     struct error ignored;
-    if (!line_receive(fd, &request, &ignored)) {
+    if (!message_receive(fd, &request, &ignored)) {
         return;
     }
     const char *verb = apply_request(process, &request);
     dprintf(STDOUT_FILENO, "%" PRIu64 " %s %" PRIu64 "\n", process->incarnation, verb,
             request.number);
-    line_send(fd, verb, process->incarnation, &ignored);
+    message_send(fd, verb, process->incarnation, &ignored);
 }
 
 /* Leaves the gateway's session, to outlive its terminal, and unblocks the signals it blocks. */

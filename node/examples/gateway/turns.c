@@ -21,7 +21,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "line.h"
+#include "message.h"
 #include "timing.h"
 
 #define WORKER_COUNT    16     /* turns at once; further users wait in the socket's backlog */
@@ -30,7 +30,7 @@
 #define START_RETRY_MS  50u
 #define ACCEPT_RETRY_MS 500u
 
-_Static_assert(LINE_WORD_LEN_MAX <= SANDBOX_NAME_LEN_MAX, "any word can name a sandbox");
+_Static_assert(MESSAGE_WORD_LEN_MAX <= SANDBOX_NAME_LEN_MAX, "any word can name a sandbox");
 
 struct turns {
     struct leases *leases;
@@ -133,9 +133,9 @@ static void end_turn(struct turns *turns, const struct turn *turn, int user)
             is_done ? "done" : "failed", is_protected ? "" : ", unprotected");
 }
 
-static bool receive_request(int user, struct line *out_request, struct error *error)
+static bool receive_request(int user, struct message *out_request, struct error *error)
 {
-    if (!line_receive(user, out_request, error)) {
+    if (!message_receive(user, out_request, error)) {
         return false;
     }
     if (out_request->number > WORK_MS_MAX) {
@@ -148,7 +148,7 @@ static bool receive_request(int user, struct line *out_request, struct error *er
 static void serve_user(struct turns *turns, int user)
 {
     struct error error;
-    struct line request;
+    struct message request;
     if (!receive_request(user, &request, &error)) {
         dprintf(user, "error: send a name and at most %u ms: %s\n", WORK_MS_MAX, error.message);
         return;
@@ -192,7 +192,7 @@ struct turns *turns_create(struct leases *leases, struct sandboxes *sandboxes,
     }
     turns->leases = leases;
     turns->sandboxes = sandboxes;
-    turns->listener = line_listen(socket_path, error);
+    turns->listener = message_listen(socket_path, error);
     if (turns->listener < 0) {
         free(turns);
         return NULL;

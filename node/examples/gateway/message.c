@@ -1,7 +1,7 @@
-/* Unix sockets, and the lines that go over them. */
+/* Unix sockets, and the messages that go over them. */
 #define _GNU_SOURCE
 
-#include "line.h"
+#include "message.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -23,7 +23,7 @@
 static int create_socket(const char *path, struct sockaddr_un *out_address, struct error *error)
 {
     size_t len = strlen(path);
-    if (len > LINE_PATH_LEN_MAX) {
+    if (len > MESSAGE_PATH_LEN_MAX) {
         error_set(error, "the path %s is too long for a socket", path);
         return -1;
     }
@@ -37,7 +37,7 @@ static int create_socket(const char *path, struct sockaddr_un *out_address, stru
     return fd;
 }
 
-int line_listen(const char *path, struct error *error)
+int message_listen(const char *path, struct error *error)
 {
     struct sockaddr_un address;
     int fd = create_socket(path, &address, error);
@@ -54,7 +54,7 @@ int line_listen(const char *path, struct error *error)
     return fd;
 }
 
-int line_connect(const char *path, struct error *error)
+int message_connect(const char *path, struct error *error)
 {
     struct sockaddr_un address;
     int fd = create_socket(path, &address, error);
@@ -73,7 +73,7 @@ int line_connect(const char *path, struct error *error)
     return fd;
 }
 
-bool line_send(int fd, const char *word, uint64_t number, struct error *error)
+bool message_send(int fd, const char *word, uint64_t number, struct error *error)
 {
     if (dprintf(fd, "%s %" PRIu64 "\n", word, number) < 0) {
         error_set_errno(error, errno, "cannot send a line");
@@ -129,7 +129,7 @@ static bool read_text(int fd, char *text, size_t size, struct error *error)
     return true;
 }
 
-bool line_receive(int fd, struct line *out_line, struct error *error)
+bool message_receive(int fd, struct message *out_message, struct error *error)
 {
     char text[TEXT_SIZE] = "";
     if (!read_text(fd, text, sizeof text, error)) {
@@ -142,25 +142,25 @@ bool line_receive(int fd, struct line *out_line, struct error *error)
         return false;
     }
     *space = '\0';
-    if (!line_is_word(text)) {
-        error_set(error, "the line must begin with 1 to %d of a-z0-9_-", LINE_WORD_LEN_MAX);
+    if (!message_is_word(text)) {
+        error_set(error, "the line must begin with 1 to %d of a-z0-9_-", MESSAGE_WORD_LEN_MAX);
         return false;
     }
-    if (!line_parse_number(space + 1, &out_line->number)) {
+    if (!message_parse_number(space + 1, &out_message->number)) {
         error_set(error, "the line must end with a number");
         return false;
     }
-    memcpy(out_line->word, text, strlen(text) + 1);
+    memcpy(out_message->word, text, strlen(text) + 1);
     return true;
 }
 
-bool line_is_word(const char *text)
+bool message_is_word(const char *text)
 {
     size_t len = strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789_-");
-    return len > 0 && len <= LINE_WORD_LEN_MAX && text[len] == '\0';
+    return len > 0 && len <= MESSAGE_WORD_LEN_MAX && text[len] == '\0';
 }
 
-bool line_parse_number(const char *text, uint64_t *out_number)
+bool message_parse_number(const char *text, uint64_t *out_number)
 {
     /* strtoull() alone would accept spaces and a minus sign. */
     size_t len = strspn(text, "0123456789");
