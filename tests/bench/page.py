@@ -126,7 +126,7 @@ class Page:
         return table(["In ms: median (range)", NAMES[TENURE], NAMES[ETCD], "Steps tried"], (
             [ladder.label, cell(name, TENURE), cell(name, ETCD),
              " ".join(map(str, ladder.steps_ms))] for name, ladder in LADDERS.items()
-        )) + f"\n\nMeasured with {self.outlast['measured']}, in {rounds} rounds."
+        )) + f"\n\nMeasured in {rounds} rounds."
 
     def handovers(self) -> str:
         if not (part := self.long_queue):
@@ -136,8 +136,7 @@ class Page:
             [f"{client}, {LONG_QUEUE} {callers}", part[client]["cells"][TENURE],
              part[client]["cells"][ETCD], factor(part[client]["leads"][ETCD])]
             for client, callers in ((GO, "goroutines"), (PYTHON, "threads"))
-        )) + (f"\n\nMeasured with {part['measured']}, in {played} rounds, of which {disturbed} "
-              "were [disturbed](#method).")
+        )) + f"\n\nMeasured in {played} rounds, of which {disturbed} were [disturbed](#method)."
 
     def rounds(self):
         entries = self.rows.values()
@@ -154,8 +153,11 @@ class Page:
         def filled(text):
             return text.format(**self.facts)
 
+        apart = {"Many waiters": self.long_queue, "What holders outlast": self.outlast}
+        measured = [filled("Tenure {tenure} ({commit}), etcd {etcd} and Redis {redis} on {date}"),
+                    *(f"{name}: {part['measured']}" for name, part in apart.items() if part)]
         return table(["", ""], [
-            ["Measured", filled("Tenure {tenure} ({commit}), etcd {etcd}, Redis {redis}; {date}")],
+            ["Measured", ". ".join(measured)],
             ["Machine", filled("{cores} cores of {processor}, {memory_gb} GB, {file_system}, "
                                "{system}")],
             *self.cells(rows.MACHINE),
