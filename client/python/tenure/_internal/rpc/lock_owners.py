@@ -12,7 +12,7 @@ _KINDS_MAX = 1024
 
 class LockOwners:
     """The owners of a client's locks. A cluster remembers each owner for minutes, so one that has
-    certainly nothing left is used again. A copy, a pickle and a forked child start with none.
+    certainly nothing left is used again. A forked child starts with none.
 
     An owner whose release failed goes to the next lock of the same kind. The cluster's clock stands
     still in an outage, so under another owner that lock would wait a whole TTL for the old lease.
@@ -20,9 +20,6 @@ class LockOwners:
 
     def __init__(self) -> None:
         self._unused: dict[object, queue.SimpleQueue[str]] = {}  # by process and kind
-
-    def __reduce__(self) -> tuple[type[LockOwners], tuple[()]]:
-        return LockOwners, ()
 
     def take(self, stamp: object, kind: object = None) -> str | None:
         """One that the process with that stamp has given with that kind, if there is any."""

@@ -110,8 +110,8 @@ def introduction() -> dict[str, object]:
 
 
 class GeneratedOwner:
-    """The owner of a client that was given none: one per process, generated at first use. A deep
-    copy keeps it. A forked child generates its own, and a pickle does not contain it."""
+    """The owner of a client that was given none: one per process, generated at first use. A forked
+    child generates its own."""
 
     def __init__(self) -> None:
         self.by_stamp: dict[tuple[int, int], str] = {}
@@ -120,14 +120,6 @@ class GeneratedOwner:
         """The owner of this process; of two threads that generate one at once the first wins."""
         stamp = process_stamp()
         return self.by_stamp.get(stamp) or self.by_stamp.setdefault(stamp, new_owner())
-
-    def __reduce__(self) -> tuple[type[GeneratedOwner], tuple[()]]:
-        return GeneratedOwner, ()
-
-    def __deepcopy__(self, memo: object) -> GeneratedOwner:
-        duplicate = GeneratedOwner()
-        duplicate.by_stamp = dict(self.by_stamp)
-        return duplicate
 
 
 def new_owner() -> str:

@@ -9,7 +9,7 @@ import ipaddress
 import os
 import re
 from dataclasses import dataclass
-from urllib.parse import unquote_to_bytes
+from urllib.parse import quote, unquote_to_bytes
 
 from tenure._internal.protocol import rules
 from tenure.errors import InvalidError
@@ -68,6 +68,13 @@ def parse_url(text: bytes) -> Url:
     if b"ca_file" in files:
         raise _invalid("must have no ca_file, since a unix socket has no TLS")
     return Url((), path, files[b"token_file"], None)
+
+
+def with_absolute_files(text: bytes, url: Url) -> str:
+    """Returns ``text``, which was parsed as ``url``, so that it means the same in any directory."""
+    files = {"token_file": url.token_file, "ca_file": url.ca_file}
+    query = "&".join(f"{name}={quote(os.fsencode(path))}" for name, path in files.items() if path)
+    return f"{os.fsdecode(text.partition(b'?')[0])}?{query}"
 
 
 def _parse_files(query: bytes) -> dict[bytes, str]:
