@@ -18,11 +18,11 @@ CLIENT = ("blockbuster", "nest-asyncio", "uvloop")
 FRAMEWORKS = ("celery[redis]", "django", "eventlet", "fastapi", "gevent", "gunicorn", "nuitka",
               "psycopg2-binary", "uvicorn")
 TOOLS = ("build", "fastapi", "mypy", "pip", "pyright[nodejs]", "setuptools", "twine", "ty", "uv")
-# These depend on bytecode, frames, the collector, signals or the standard library's internals.
+# These depend on how `with` loads its methods, the collector, signals or the standard library.
 BY_INTERPRETER = ("interpreters", "lock", "lock_callers", "lock_idioms", "lock_letting_go",
                   "lock_letting_go_threads", "lock_methods", "lock_release", "lock_rules",
-                  "interrupts", "endings", "client_signals", "first_use", "cancel_timing",
-                  "wrong_with", "layout")
+                  "lock_sharing", "interrupts", "endings", "client_signals", "first_use",
+                  "cancel_timing", "wrong_with", "layout")
 
 nox.options.default_venv_backend = "uv"
 nox.options.error_on_missing_interpreters = True

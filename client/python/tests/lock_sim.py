@@ -9,7 +9,8 @@ the clock is about to move, these promises are checked against the node's table:
 3. Each loss is told, and the release of a lost lease raises.
 4. A lease that its program has let go of is gone within two TTLs after the cluster serves again.
 5. Nothing crashes or hangs, and nothing is left at the end.
-6. No release ends a lease whose holder still works. It may only tell the holder of a loss.
+6. No release frees the key of a holder that still works. It may only tell the holder of a loss,
+   and leave the lease to expire.
 7. The flags of each lease agree with `lock_sim_states`.
 
 This runs the seeds from 0 to 9,999, and prints the history of the first that fails:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from dataclasses import dataclass
 
-from tenure import LockLostError, LockTimeoutError, UnavailableError, UnknownError
+from tenure import LockLostError, LockNotHeldError, LockTimeoutError, UnavailableError, UnknownError
 
 KEYS = ("a", "b")
 TTLS_MS = (120, 120, 180, 300)
@@ -249,9 +249,37 @@ async def acquires_for_one_holder_and_releases_for_another(job, lock):
         await job.releaser(lock, second).release()
 
 
+async def enters_and_leaves_by_hand(job, lock):
+    lease = await lock.__aenter__()
+    try:
+        with job.working(lease):
+            await job.work()
+    finally:
+        await lock.__aexit__(None, None, None)
+
+
+async def releases_after_a_monitor_has(job, lock):
+    async def release_when_lost(hold):
+        while lease.holds():
+            await sleep_ms(job.step_ms)
+        hold.left_ms = job.history.ms
+        with contextlib.suppress(LockLostError):
+            await lease.release()
+
+    lease = await lock.acquire()
+    try:
+        with job.working(lease):
+            job.history.spawn(release_when_lost(job.hold))
+            await job.work()
+    finally:
+        with contextlib.suppress(LockNotHeldError):
+            await job.releaser(lock, lease).release()
+
+
 PROGRAMS = (
     uses_a_block, uses_an_exit_stack, never_asks, leaves_the_asking_to_a_monitor,
     pauses_until_it_holds, releases_if_it_holds, releases_if_locked, walks_away_on_lost,
     acquires_again_beside_a_monitor, gives_its_release_little_time,
     acquires_and_releases_in_other_tasks, acquires_for_one_holder_and_releases_for_another,
+    enters_and_leaves_by_hand, releases_after_a_monitor_has,
 )

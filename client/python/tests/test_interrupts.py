@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from harness import free_port
-from keeper_bed import LONG_MS, wait_for
+from keeper_bed import KEPT_MS, LONG_MS, wait_for
 from tenure import Client, Kind, UnavailableError
 from tenure._internal.lease.keeping import Keeping
 from tenure._internal.rpc.process import now_ns
@@ -173,6 +173,18 @@ def test_an_interrupted_release_of_a_short_lock_frees_its_key(client):
         wait_for(lambda: client.owner(key) is None, f"{key} is released")
     with client.lock("a", ttl_ms=LONG_MS) as one, client.lock("b", ttl_ms=LONG_MS) as other:
         assert one.owner != other.owner
+
+
+@pytest.mark.slow
+def test_an_interrupted_block_leaves_no_lease_that_is_renewed(client):
+    locks = []
+
+    def block(key):
+        with locks[-1]:
+            pass
+
+    keys = [*sweep(block, lambda key: locks.append(client.lock(key, ttl_ms=KEPT_MS)))]
+    wait_for(lambda: client.count().count == 0, f"none of {len(keys)} keys is held")
 
 
 @pytest.fixture

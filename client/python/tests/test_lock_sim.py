@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+import lock_sim_programs
 from lock_sim import run_seed
 
 pytestmark = pytest.mark.pure
@@ -26,7 +27,9 @@ async def test_the_clock_stops_at_a_timer_that_the_node_sets(world):
     assert world.ms == 5
 
 
-def test_a_late_reply_to_a_waiter_is_not_skipped():
+def test_a_late_reply_to_a_waiter_is_not_skipped(monkeypatch):
+    """The seed has such a reply if it draws from the first twelve programs."""
+    monkeypatch.setattr(lock_sim_programs, "PROGRAMS", lock_sim_programs.PROGRAMS[:12])
     run_seed(7010549)
 
 

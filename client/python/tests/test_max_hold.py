@@ -69,6 +69,38 @@ async def test_it_does_not_come_back_after_an_outage_across_the_limit(world, fau
 
 
 @pytest.mark.pure
+@pytest.mark.parametrize(("job", "told_count"), [("block", 2), ("polls", 2), ("walks away", 1)])
+async def test_a_job_that_has_resumed_after_an_outage_is_told_of_the_limit(world, job, told_count):
+    lost = []
+    lock = world.client().lock(
+        "box", ttl_ms=900, max_hold_ms=2500, on_lost=lambda _: lost.append(world.ms))
+    lease = await (lock.__aenter__() if job == "block" else lock.acquire())
+    with world.node.unavailable():
+        await world.at(2000)
+    await world.at(2400)
+    assert job == "walks away" or lease.holds()
+    await world.at(4000)
+    assert lost == [891, 2500][:told_count] and not await lock.locked()
+
+
+def test_a_release_that_names_no_lease_is_refused(client):
+    lease = (lock := client.lock("box", ttl_ms=LONG_MS, max_hold_ms=LONG_MS)).acquire()
+    with pytest.raises(InvalidError, match=r"max_hold_ms.*`lease.release\(\)`"):
+        lock.release()
+    assert lease.holds()
+    lease.release()
+
+
+def test_a_condition_needs_no_such_release(client):
+    condition = threading.Condition(lock := client.lock("box", ttl_ms=LONG_MS, max_hold_ms=LONG_MS))
+    with condition:
+        assert not condition.wait(0.01)
+    with pytest.raises(RuntimeError, match="un-acquired"):
+        condition.notify()
+    assert not lock.locked()
+
+
+@pytest.mark.pure
 async def test_the_node_frees_the_key_if_the_client_cannot_release_it(world):
     client = world.client()
     async with client.lock("box", ttl_ms=60_000, max_hold_ms=990):

@@ -75,6 +75,7 @@ class Row:
     call: Call | None = None  # The latest that the renewer has made.
     batch: _Batch | None = None  # The one that has its request in flight.
     is_loss_noticed = False  # The renewer has begun to report it.
+    has_come_back = False  # A renewal has made it valid again since then.
     failures = 0  # Unanswered requests in a row.
     active_ns = 0  # Up to here, the process is known to have been working for the lease.
     deadline_cause: str | None = None
@@ -105,6 +106,10 @@ class Row:
         """True if nothing can release the lease any more, so that it must expire."""
         raise NotImplementedError
 
+    def forget_loss(self) -> None:
+        """Lets the next loss be reported like the first."""
+        raise NotImplementedError
+
     def report_loss(self) -> None:
         """Logs the loss and notifies the program, without waiting for its callback."""
         raise NotImplementedError
@@ -119,6 +124,7 @@ class Row:
         self.due_ns = min(sent_ns + ttl_ns // 3, self.hold_end_ns)
         if (at_ns := now_ns()) < self.until_ns:
             self.failures, self.active_ns = 0, at_ns
+            self.has_come_back = self.is_loss_noticed
             if not self.is_written_off:
                 self.deadline_cause = None
             elif self.until_ns - at_ns > ttl_ns // 2:
@@ -133,7 +139,6 @@ class Row:
     def note_deadline(self, at_ns: int) -> None:
         """If the holder's deadline has passed, records why."""
         if 0 < self.until_ns <= at_ns and self.deadline_cause is None:
-            # An ``async with`` drops its exit method before the release runs, and is no orphan.
             if self.is_orphaned() and not self.is_ending:
                 return
             if self.until_ns == self.hold_end_ns:
@@ -354,9 +359,7 @@ class Renewer:
             if at_ns < row.hold_end_ns < next_ns:
                 next_ns = row.hold_end_ns
             elif row.hold_end_ns <= at_ns and not row.is_releasing():
-                if row.call is not None:  # After an outage, a renewal must not prolong the lease.
-                    row.call.is_wanted = False
-                self.release_later(row, at_ns + _NOTICE_NS)
+                self._end_hold(row, at_ns)
             if not row.is_ending and row.until_ns <= at_ns:
                 lost.append(row)
             elif not row.is_ending and row.until_ns < next_ns:
@@ -379,6 +382,15 @@ class Renewer:
             if await self._dispatch(worker, ttl_class, batches[ttl_class]):
                 return 0
         return next_ns
+
+    def _end_hold(self, row: Row, at_ns: int) -> None:
+        """``max_hold_ms`` is over. A job that has resumed after an earlier loss is told again."""
+        # The flag is taken in one step, since two workers can get here at once.
+        if vars(row).pop("has_come_back", False) and not row.is_written_off:
+            row.forget_loss()
+        if row.call is not None:  # After an outage, a renewal must not prolong the lease.
+            row.call.is_wanted = False
+        self.release_later(row, at_ns + _NOTICE_NS)
 
     async def _lose(self, rows: list[Row], at_ns: int) -> None:
         """After the deadline alone the renewals go on, since the node may still have the lease."""
