@@ -82,15 +82,21 @@ def test_every_documented_import_works():
 USE = """
 import asyncio, base64, pickle, sys
 
+def lock_of(old):
+    if "election" in sys.argv[1]:
+        return old.campaign(ttl_ms=60_000)
+    return old if "lock" in sys.argv[1] else old.lock("box", ttl_ms=60_000)
+
 async def use_async(old):
-    async with old if "lock" in sys.argv[1] else old.lock("box", ttl_ms=60_000) as lease:
+    async with lock_of(old) as lease:
         print(lease.holds())
 
 old = pickle.loads(base64.b64decode(sys.argv[2]))
+old = pickle.loads(pickle.dumps(old))  # A program may pass it on.
 if sys.argv[1].startswith("aio"):
     asyncio.run(use_async(old))
 else:
-    with old if "lock" in sys.argv[1] else old.lock("box", ttl_ms=60_000) as lease:
+    with lock_of(old) as lease:
         print(lease.holds())
 """
 PICKLES = [line.split()

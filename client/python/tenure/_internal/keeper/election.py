@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import operator
 import weakref
 from collections.abc import AsyncIterator, Callable
 from types import TracebackType
@@ -24,6 +26,14 @@ class Election:
         self._client = client
         self._namespace = rules.check_namespace(namespace)
         self._key = rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._made_by(self._client)
+
+    def _made_by(self, client: Any) -> tuple[Any, ...]:
+        """For ``pickle``: the call of that client's public method that makes this election."""
+        make = functools.partial(client.election, self._key, namespace=self._namespace)
+        return operator.call, (make,)
 
     def campaign(
         self,
