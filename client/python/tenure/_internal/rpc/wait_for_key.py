@@ -1,11 +1,14 @@
 """A ``take``, ``claim`` or ``acquire`` that waits: "Waiting" in docs/protocol.md, section 3.
 
-It stands in one of the ``lines`` until its turn comes. It then makes several calls if one cannot
-last so long, or if its node restarts.
+It stands in one of the ``lines`` until its turn comes. At the front it waits at the node, for which
+it needs a slot. If none is free, only the first of a line polls, which keeps its ticket.
+
+It makes several calls if one cannot last so long, or if its node restarts.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -13,13 +16,13 @@ from tenure._internal.protocol.protocol import Request, Result
 from tenure._internal.protocol.rules import DEADLINE_MS_MAX, WAIT_MS_MAX
 from tenure._internal.rpc.active_waits import Wait, check_process, is_shutdown
 from tenure._internal.rpc.blocked_loop import warn_if_on_loop
-from tenure._internal.rpc.call import LEADERLESS, Call, is_repeatable, retryable
+from tenure._internal.rpc.call import LEADERLESS, PAUSE_NS_MIN, Call, is_repeatable, retryable
 from tenure._internal.rpc.driver import Driver
-from tenure._internal.rpc.lines import POLL_NS_MIN, Member
+from tenure._internal.rpc.lines import Member
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import slice_s
-from tenure._internal.rpc.slots import Lane, Slot
+from tenure._internal.rpc.slots import Bell, Lane, Slot
 from tenure.errors import TenureError, UnavailableError, UnknownError
 from tenure.results import Kind, Outcome
 
@@ -30,6 +33,11 @@ _FULL_NS = 1000 * NS_PER_MS  # A lock pauses so long before it asks again for a 
 _TICKET_MS_MIN, _TICKET_MS_MAX = 2000, 10_000  # The cluster clamps a ticket's TTL to these.
 _PASSING = (Kind.HELD, Kind.TEARDOWN, Kind.GRACE, Kind.MISMATCH)
 
+# The pause between polls grows with the number of waiters that lack a connection, so that together
+# they make 500 calls a second at most.
+_POLL_NS_MIN = 100 * NS_PER_MS
+_POLL_NS_PER_WAITER = 2 * NS_PER_MS
+
 
 async def wait_for_key(
     pool: Pool, request: Request, length_ms: int, finish: Callable[[Result], Outcome]
@@ -39,7 +47,7 @@ async def wait_for_key(
     def answer(result: Result) -> Outcome:
         wait.check()  # The call then releases what it was granted.
         if (outcome := finish(result)).token is not None:
-            member.leave(True)  # Here the call still releases the grant after an interrupt.
+            place.leave(True)  # Here the call still releases the grant after an interrupt.
         return outcome
 
     if not pool.runtime.is_event_loop:
@@ -53,16 +61,16 @@ async def wait_for_key(
     unknown: UnknownError | None = None
     stamp = process_stamp()
     misses, wait = 0, pool.waits.of_caller(pool.runtime, stamp)
-    member = Member(pool, request, stamp, wait.is_lock)
-    stand_ns = min(end_ns, limit_ns - POLL_NS_MIN)  # leaves time for the last answer
+    place = _Place(pool, request, stamp, wait.is_lock)
+    stand_ns = min(end_ns, limit_ns - _POLL_NS_MIN)  # leaves time for the last answer
     try:
         wait.depth += 1
-        wait.wake = member.bell.ring
-        member.enter()
+        wait.wake = place.bell.ring
+        place.enter()
         while True:
-            await _stand(pool, member, wait, stand_ns, stamp)
+            await _stand(pool, place, wait, stand_ns, stamp)
             at_ns = now_ns()
-            is_try, member.must_try = not member.has_turn(), False
+            is_try, place.must_try = not place.has_turn(), False
             rest_ms = max(-((at_ns - (stay_ns if at_ns < stay_ns else end_ns)) // NS_PER_MS), 0)
             is_last = at_ns >= stay_ns and rest_ms <= part_ms_max
             part_ms = min(rest_ms, part_ms_max)
@@ -71,7 +79,7 @@ async def wait_for_key(
                 part = replace(request, wait_ms=None, stay=False)
             else:
                 part = request.with_wait(part_ms, is_last)
-            waiter = _Waiter(pool, Call(part, deadline_ns), wait.check, member, is_last)
+            waiter = _Waiter(pool, Call(part, deadline_ns), wait.check, place, is_last)
             try:
                 outcome = await waiter.run(answer)
             except TenureError as error:
@@ -80,7 +88,7 @@ async def wait_for_key(
                 if is_shutdown(error):
                     raise
                 if wait.is_lock and is_full(error) and again_ns < end_ns:
-                    await member.bell.wait(min(now_ns() + _FULL_NS, end_ns))
+                    await place.bell.wait(min(now_ns() + _FULL_NS, end_ns))
                     check_process(stamp)
                     continue
                 if isinstance(error, UnknownError):
@@ -88,10 +96,10 @@ async def wait_for_key(
                 else:
                     goes_on = misses > 0 or retryable(error)
                 if misses == _MISSES_MAX:
-                    member.fail_others(error)
+                    place.fail_others(error)
                 if not goes_on or misses == _MISSES_MAX or again_ns >= limit_ns:
                     raise unknown or error from None  # An earlier call may have been granted.
-                member.must_try = True
+                place.must_try = True
                 await pool.runtime.sleep_until(again_ns)
                 check_process(stamp)
                 continue
@@ -99,11 +107,11 @@ async def wait_for_key(
                 return outcome
             is_over = at_ns >= stand_ns if is_try else waiter.has_ended_wait()
             if is_over or not _is_waited_out(request, outcome):
-                member.leave()
+                place.leave()
                 return outcome
             unknown, misses = None, 0
     except BaseException:
-        member.leave()
+        place.leave()
         raise
     finally:
         wait.depth -= 1
@@ -114,21 +122,21 @@ def is_full(error: TenureError) -> bool:
     return error.status == "LIMIT" and error.detail in ("tickets", "tickets_per_key")
 
 
-async def _stand(pool: Pool, member: Member, wait: Wait, until_ns: int, stamp: object) -> None:
+async def _stand(pool: Pool, place: _Place, wait: Wait, until_ns: int, stamp: object) -> None:
     """Waits inside the process until there is a reason to ask."""
     while True:
-        if member.error is not None:
-            raise _given_up(member.error)
-        member.ask_for_slot()
-        if member.has_turn() or member.must_try or now_ns() >= until_ns:
+        if place.error is not None:
+            raise _given_up(place.error)
+        place.ask_for_slot()
+        if place.has_turn() or place.must_try or now_ns() >= until_ns:
             return
         wait.check()
         if pool.runtime.is_event_loop:
-            await member.bell.wait(until_ns)
+            await place.bell.wait(until_ns)
         else:  # A thread that was interrupted on its way out of the line may have woken nobody.
-            crowd = len(member.line.members)
-            await member.bell.wait(min(until_ns, now_ns() + int(slice_s(crowd) * 1e9)), crowd)
-            member.line.advance()
+            crowd = len(place.line.members)
+            await place.bell.wait(min(until_ns, now_ns() + int(slice_s(crowd) * 1e9)), crowd)
+            place.line.advance()
         check_process(stamp)
 
 
@@ -146,15 +154,80 @@ def _is_waited_out(request: Request, outcome: Outcome) -> bool:
     return outcome.kind in _PASSING or (outcome.kind is Kind.FULL and request.method == "acquire")
 
 
+class _Place(Member):
+    """What lets a wait ask the node: its place in line, and its slot. It lasts through all calls
+    of the wait."""
+
+    error: TenureError | None = None  # A waiter ahead of it has given up on the node with this.
+    _asks_at_once = False
+    _slot: Slot | None = None
+
+    def __init__(self, pool: Pool, request: Request, stamp: object, is_lock: bool) -> None:
+        self._pool, self._request, self._lane = pool, request, pool.lanes(stamp)[Lane.WAIT]
+        super().__init__(self._lane, request, Bell(pool.runtime))
+        # It asks once without a ticket, wherever it stands: its owner may have the key already, or
+        # the refusal may be final. A lock does so before its wait, if need be.
+        self.must_try = not is_lock
+        self._wants_ticket = request.stay and not is_lock
+
+    def enter(self) -> None:
+        """Joins the end of the line. It asks at once if the program wants a ticket by ``stay``, or
+        if an earlier call has left a ticket, which would otherwise block the queue."""
+        request = self._request
+        has_ticket = request.method == "acquire" and self._pool.waits.take_ticket(request)
+        self.is_front = self._asks_at_once = has_ticket or self._wants_ticket
+        self.join_line()
+
+    def leave(self, is_granted: bool = False) -> None:
+        """Harmless a second time."""
+        self.leave_line()
+        if self._slot is not None:
+            self._slot.__exit__()
+        if is_granted:
+            self.line.granted_ns = now_ns()
+            for member in self.same_owner.first(1):  # The holder of a key is granted it again.
+                member.must_try = True
+                member.bell.ring()
+        elif self._request.stay and self.has_turn():
+            self._pool.waits.keep_ticket(self._request)
+        self.line.advance()
+
+    def fail_others(self, error: TenureError) -> None:
+        """Ends the waits inside the process, or each would take as long to give up on the node."""
+        for member in self.line.first(sys.maxsize):
+            if not member.has_turn():
+                member.error = error
+                member.bell.ring()
+
+    def ask_for_slot(self) -> None:
+        """Only the waiter itself calls this, since nobody else would give the slot back."""
+        if self.is_front and self._slot is None:
+            self._slot = Slot(self._pool.runtime, self._lane, self.bell)
+            self._slot.__enter__()
+
+    def may_wait(self) -> bool:
+        """True if it may wait at the node."""
+        return self._slot is not None and self._slot.is_granted
+
+    def has_turn(self) -> bool:
+        """True if it may wait at the node or poll, and so have a ticket. It then stays true."""
+        return self.is_first or self._asks_at_once or self.may_wait()
+
+    def pause_ns(self) -> int:
+        """The time until its next poll. It is short after a grant in its line, like most holds."""
+        pause_ns = max(_POLL_NS_MIN, len(self._lane.waiting) * _POLL_NS_PER_WAITER)
+        return min(pause_ns, max(PAUSE_NS_MIN, (now_ns() - self.line.granted_ns) // 4))
+
+
 class _Waiter(Driver):
     """Makes one call of a wait. It waits at the node once it has a slot, and polls until then.
     The waiters that have the slots may be after other keys, and may never leave."""
 
     def __init__(
-        self, pool: Pool, call: Call, check: Callable[[], None], member: Member, is_last: bool
+        self, pool: Pool, call: Call, check: Callable[[], None], place: _Place, is_last: bool
     ) -> None:
         super().__init__(pool, call)
-        self._check, self._member, self._is_last = check, member, is_last
+        self._check, self._place, self._is_last = check, place, is_last
         self._began_ns, self._part_ms = now_ns(), call.request.wait_ms or 0
 
     def has_ended_wait(self) -> bool:
@@ -163,20 +236,20 @@ class _Waiter(Driver):
         return self._is_last or now_ns() < self._began_ns + self._part_ms * NS_PER_MS // 2
 
     async def _perform(self) -> None:
-        request, member, poll_ns = self._call.request, self._member, 0
+        request, place, poll_ns = self._call.request, self._place, 0
         end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
         if not request.wait_ms:
-            return await self._ask(request, member.may_wait())
-        if member.may_wait():
+            return await self._ask(request, place.may_wait())
+        if place.may_wait():
             return await self._wait_at_node(request)
-        end_ns = min(end_ns, self._call.deadline_ns - POLL_NS_MIN)  # for the last answer
-        while not member.may_wait() and now_ns() < end_ns:
+        end_ns = min(end_ns, self._call.deadline_ns - _POLL_NS_MIN)  # for the last answer
+        while not place.may_wait() and now_ns() < end_ns:
             if now_ns() < poll_ns:
                 await self._pause(min(poll_ns, end_ns))
             elif await self._poll_in_turn(request, end_ns):
                 if self._call.error or not _is_waited_out(request, self._call.result[0]):
                     return
-                poll_ns = now_ns() + member.pause_ns()
+                poll_ns = now_ns() + place.pause_ns()
         if poll_ns and not self._is_last and now_ns() >= end_ns:
             return  # The next call follows at once.
         rest_ms = max((end_ns - now_ns()) // NS_PER_MS, 0)
@@ -190,7 +263,7 @@ class _Waiter(Driver):
         if request.method == "acquire" and self._is_remote() and (request.wait_ms or 0) > half_ms:
             request = request.with_wait(half_ms, is_last=False)
             self._part_ms, self._is_last = half_ms, False
-        await self._ask(request, self._member.may_wait())
+        await self._ask(request, self._place.may_wait())
 
     def _is_remote(self) -> bool:
         return self._pool.remote is not None
@@ -198,8 +271,8 @@ class _Waiter(Driver):
     async def _poll_in_turn(self, request: Request, end_ns: int) -> bool:
         """Returns True once a poll or a failure has become the call's result."""
         lane = self._pool.lanes(self._stamp)[Lane.POLL]
-        with Slot(self._pool.runtime, lane, self._member.bell) as slot:
-            while not self._member.may_wait() and now_ns() < end_ns:
+        with Slot(self._pool.runtime, lane, self._place.bell) as slot:
+            while not self._place.may_wait() and now_ns() < end_ns:
                 if slot.is_granted:
                     await self._ask(request.with_wait(None, is_last=False), True)
                     return True
@@ -208,7 +281,7 @@ class _Waiter(Driver):
 
     async def _pause(self, until_ns: int) -> None:
         """Ends early if the waiter is woken."""
-        await self._member.bell.wait(until_ns)
+        await self._place.bell.wait(until_ns)
         check_process(self._stamp)
         if self._check is not None:
             self._check()
