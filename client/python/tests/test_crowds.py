@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -16,7 +17,7 @@ from keeper_bed import LONG_MS, wait_for
 from proxy import Proxy
 from tenure import Client, aio
 from tenure._internal.lease.releasing import Release
-from tenure._internal.rpc import threads, wait_for_key
+from tenure._internal.rpc import lines, slots, threads, wait_for_key
 
 PROGRAM = Path(__file__).with_name("crowds.py")
 FRONT = 17  # of the line for a lock
@@ -145,3 +146,50 @@ def test_the_threads_of_a_crowd_do_not_each_wake_once_a_second(monkeypatch):
     with ThreadPoolExecutor(1) as pool:
         assert pool.submit(asyncio.run, latch.wait(crowd=2000)).result()
     assert lengths_s == [20]
+
+
+def serve_threads(client, count, monkeypatch):
+    """So many threads line up for a held lock, and then each holds it once. Returns the members
+    of that line."""
+    def hold():
+        with client.lock("box", ttl_ms=LONG_MS) as lease:
+            tokens.append(lease.token)
+
+    tokens, joined, join = [], [], lines.Member.join_line
+    monkeypatch.setattr(lines.Member, "join_line", lambda one: join(one) or joined.append(one))
+    crowd = [threading.Thread(target=hold, daemon=True) for _ in range(count)]
+    with client.lock("box", ttl_ms=LONG_MS):
+        for thread in crowd:
+            thread.start()
+        wait_for(lambda: len(joined) == count, "all are in line")
+    wait_for(lambda: len(tokens) == count, "all are served")
+    for thread in crowd:
+        thread.join()
+    return joined
+
+
+@pytest.mark.parametrize("count", [40, 120])
+def test_a_hold_among_threads_wakes_one_and_looks_at_the_front_once(client, monkeypatch, count):
+    """Without the wake-ups by the clock, whose number depends on the machine's pace."""
+    def record_sleep(bell, *how):
+        sleeps[bell] += 1
+        return sleep(bell, *how)
+
+    sleeps, sleep, looks, advance = Counter(), slots.Bell.wait, [], lines.Line.advance
+    monkeypatch.setattr(wait_for_key, "slice_s", lambda _: LONG_MS / 1000)
+    monkeypatch.setattr(slots.Bell, "wait", record_sleep)
+    monkeypatch.setattr(lines.Line, "advance", lambda line: looks.append(1) or advance(line))
+    members = serve_threads(client, count, monkeypatch)
+    assert max(sleeps[member.bell] for member in members) == 1
+    assert count <= len(looks) <= count + FRONT
+
+
+def test_threads_move_up_although_those_ahead_were_interrupted_before_waking_them(
+    client, monkeypatch
+):
+    def leave_silently(place, _is_granted=False):
+        place.leave_line()
+        place._slot.__exit__()
+
+    monkeypatch.setattr(wait_for_key._Place, "leave", leave_silently)
+    serve_threads(client, FRONT + 3, monkeypatch)

@@ -3,7 +3,9 @@
 import asyncio
 import sys
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import islice, pairwise
+from operator import is_
+from unittest.mock import Mock
 
 import pytest
 
@@ -473,3 +475,26 @@ async def test_a_fair_waiter_costs_no_more_in_a_long_line(world, path):
         return (steps - before) / count
 
     assert await steps_each(120) < 1.3 * await steps_each(30)
+
+
+async def test_a_waiter_leaves_from_the_end_without_a_search_of_the_line(world, monkeypatch):
+    """A task group cancels its tasks in any order."""
+    crowd, compared = await Crowd(world).burst("fair lock", 100), []
+    monkeypatch.setattr(lines.Member, "__eq__", lambda *both: compared.append(1) or is_(*both))
+    for task in reversed(crowd.tasks):
+        task.cancel()
+    await asyncio.wait(crowd.tasks)
+    assert len(compared) <= FEW
+    assert (await crowd.holder.describe("box")).waiting == 0
+
+
+def test_a_line_may_change_while_a_thread_looks_at_its_front(monkeypatch):
+    def islice_and_leave(*how):
+        entries = islice(*how)
+        line.remove(leaving)
+        return entries
+
+    line, members = lines.Line(), [Mock() for _ in range(4)]
+    leaving, *_ = [line.add(member) for member in members]
+    monkeypatch.setattr(lines, "islice", islice_and_leave)
+    assert line.first(2) == members[1:3]

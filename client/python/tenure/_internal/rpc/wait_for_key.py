@@ -135,8 +135,9 @@ async def _stand(pool: Pool, place: _Place, wait: Wait, until_ns: int, stamp: ob
             await place.bell.wait(until_ns)
         else:  # A thread that was interrupted on its way out of the line may have woken nobody.
             crowd = len(place.line.members)
-            await place.bell.wait(min(until_ns, now_ns() + int(slice_s(crowd) * 1e9)), crowd)
-            place.line.advance()
+            look_ns = min(until_ns, now_ns() + int(slice_s(crowd) * 1e9))
+            if not await place.bell.wait(look_ns, crowd):
+                place.line.advance()
         check_process(stamp)
 
 
