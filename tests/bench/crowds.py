@@ -3,6 +3,7 @@
 
   tests/bench/crowds.py                       every client, shape and fault of the tables
   tests/bench/crowds.py --shapes lines --clients asyncio --lengths 200,2000
+  tests/bench/crowds.py --shapes lines --clients threads,bare     beside a threading.Lock
   tests/bench/crowds.py --shapes pace         the locks of C and Go, in turns
   tests/bench/crowds.py --clients c --shapes one_key --faults calm,drops
   tests/bench/crowds.py --against DIR         in turns with the tree that is built in DIR/build/dev
@@ -46,7 +47,7 @@ def names_of(*known):
 def parse():
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    for option, default, others in (("clients", "c,threads,asyncio,node,go", "etcd,redis-py"),
+    for option, default, others in (("clients", "c,threads,asyncio,node,go", "bare,etcd,redis-py"),
                                     ("shapes", "lines,distinct,one_key", "own_keys,pace"),
                                     ("faults", "calm,killed,restart,drops,resets", "frozen")):
         parser.add_argument(f"--{option}", type=names_of(*f"{default},{others}".split(",")),
@@ -61,7 +62,10 @@ def parse():
     parser.add_argument("--against", metavar="DIR")
     parser.add_argument("--etcd", metavar="PATH", help="the etcd to measure, not Debian 13's")
     parser.add_argument("--redis", metavar="PATH", help="the same for redis-server")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if "bare" in options.clients and options.shapes != ["lines"]:
+        parser.error("the client bare needs --shapes lines")
+    return options
 
 
 def makes_sense(cell):
@@ -115,7 +119,7 @@ def run_lines(options: argparse.Namespace, trees: list[str], pool: Executor) -> 
         else:
             for length, figures in lines.items():
                 print_row((client, door, str(length), whose), COLUMNS, map(figures.get, COLUMNS))
-            texts = missed_bounds(lines)
+            texts = [] if client == "bare" else missed_bounds(lines)
         missed += [f"{client} {door}: {text}" for text in texts if not tree]
     return missed
 

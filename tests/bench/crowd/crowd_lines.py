@@ -12,7 +12,8 @@ from holders_bed import HANG_S, tree_under_test
 from node_process import cpu_s
 
 # Where each client can call a node.
-DOORS = {**dict.fromkeys(("c", "threads", "asyncio", "go"), ("socket", "port")), "node": ("http",)}
+DOORS = {**dict.fromkeys(("c", "threads", "asyncio", "go"), ("socket", "port")), "node": ("http",),
+         "bare": ("socket",)}
 COLUMNS = ("unserved", "errors", "writes_per_hold", "client_us", "client_cost", "idle_writes",
            "holds_per_s")
 TIMED = ("client_us", "client_cost", "holds_per_s")

@@ -1,8 +1,9 @@
-"""The crowds of Python: `python_crowd.py threads|asyncio|redis ADDRESS`.
+"""The crowds of Python: `python_crowd.py threads|asyncio|bare|redis ADDRESS`.
 
 README.md has their protocol.
 """
 import asyncio
+import contextlib
 import ctypes
 import os
 import sys
@@ -51,6 +52,23 @@ class Threads:
                 self.keep(*words)
             else:
                 threading.Thread(target=self.call, args=words, daemon=True).start()
+
+
+class BareThreads(Threads):
+    """They line up for a `threading.Lock`. Only the first of a line waits for the key."""
+
+    def __init__(self, address):
+        super().__init__(address)
+        self.bare, self.line, self.is_open = threading.Lock(), [], False
+
+    @contextlib.contextmanager
+    def lock(self, key):
+        self.line.append(key)
+        with self.bare:
+            with contextlib.nullcontext() if self.is_open else super().lock(key):
+                yield
+            self.line.pop()
+            self.is_open = bool(self.line)
 
 
 class RedisThreads(Threads):
@@ -129,5 +147,6 @@ class Tasks:
 
 if __name__ == "__main__":
     ctypes.CDLL(None).prctl(PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS, FUTEX_SLOTS, 0, 0)
-    {"threads": Threads, "asyncio": Tasks, "redis": RedisThreads}[sys.argv[1]](sys.argv[2]).obey()
+    kinds = {"threads": Threads, "asyncio": Tasks, "bare": BareThreads, "redis": RedisThreads}
+    kinds[sys.argv[1]](sys.argv[2]).obey()
     os._exit(0)  # threads may still wait
