@@ -273,7 +273,8 @@ async def releases_after_a_monitor_has(job, lock):
             await job.work()
     finally:
         with contextlib.suppress(LockNotHeldError):
-            await job.releaser(lock, lease).release()
+            release = job.releaser(lock, lease).release()
+            await (asyncio.create_task(release) if job.draw.random() < 0.5 else release)
 
 
 PROGRAMS = (

@@ -87,3 +87,10 @@ class Service:
 def test_a_callback_may_be_a_method_of_the_locks_owner(client, duplicate):
     service = duplicate(Service(client))
     assert service.lock._core._on_lost == service.stop
+
+
+@each_client
+def test_a_shallow_copy_keeps_what_the_program_has_added(package):
+    lock = package.Client("api.sock").lock("a", ttl_ms=LONG_MS)
+    lock.name = "ours"
+    assert copy.copy(lock).name == "ours"
