@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import tenure
+from tenure._internal.rpc import sockets
 
 pytestmark = pytest.mark.pure
 
@@ -67,6 +68,11 @@ def test_no_modules_import_each_other_in_a_circle(trees):
 
 def test_the_top_has_no_internal_module():
     assert {path.stem for path in PACKAGE.glob("*.py")} == TOP
+
+
+def test_the_modules_that_are_listed_as_users_of_sockets_exist():
+    """With an outdated name, an error of a socket would escape as OSError."""
+    assert {f"{sockets.__package__}.{name}" for name in sockets._USERS} - set(MODULES) == set()
 
 
 def test_every_documented_import_works():
