@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from types import TracebackType
-from typing import Any
 
 from tenure._internal.keeper import election as core
 from tenure._internal.keeper.election import Leader
@@ -24,14 +23,9 @@ class Election:
                 ...  # lead; term.token is the fencing token
     """
 
-    _client: object = None  # The one that made it. A pickle of 0.15.0 names none.
-
-    def __init__(self, election: core.Election, client: object = None) -> None:
+    def __init__(self, election: core.Election) -> None:
         """For the client."""
-        self._core, self._client = election, client
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return self._core._made_by(self._client) if self._client else (Election, (self._core,))
+        self._core = election
 
     def campaign(
         self,
@@ -41,8 +35,7 @@ class Election:
         wait_ms: Duration | None = None,
         on_lost: Callable[[LockLease], object] | None = None,
     ) -> Lock:
-        lock = self._core.campaign(ttl_ms=ttl_ms, meta=meta, wait_ms=wait_ms, on_lost=on_lost)
-        return Lock(lock, self._client)
+        return Lock(self._core.campaign(ttl_ms=ttl_ms, meta=meta, wait_ms=wait_ms, on_lost=on_lost))
 
     def observe(self) -> Observer:
         return Observer(self._core.observe())

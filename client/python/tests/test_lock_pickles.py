@@ -75,6 +75,44 @@ def test_a_shallow_copy_of_a_blocking_lock_shares_the_leases(client):
     assert not lock.locked()
 
 
+class Tenant:
+    """Puts a prefix before each key, and keeps a lock and an election of its own."""
+
+    def __init__(self):
+        super().__init__("api.sock")
+        self.jobs = [self.lock("a", ttl_ms=LONG_MS), self.semaphore("b", limit=2, ttl_ms=LONG_MS)]
+        self.leaders = self.election("c")
+
+    def lock(self, key, **options):
+        return super().lock(f"acme/{key}", **options)
+
+    def semaphore(self, key, **options):
+        return super().semaphore(f"acme/{key}", **options)
+
+    def election(self, key, **options):
+        return super().election(f"acme/{key}", **options)
+
+
+class SyncTenant(Tenant, tenure.Client):
+    pass
+
+
+class AioTenant(Tenant, tenure.aio.Client):
+    pass
+
+
+@pytest.mark.parametrize("duplicate", [lambda one: pickle.loads(pickle.dumps(one)), copy.deepcopy])
+@pytest.mark.parametrize("kind", [SyncTenant, AioTenant])
+def test_the_locks_of_a_subclass_keep_their_keys(kind, duplicate):
+    def keys_of(locks):
+        return [getattr(lock, "_core", lock)._spec.key for lock in locks]
+
+    client = kind()
+    assert keys_of(duplicate(client).jobs) == ["acme/a", "acme/b"]
+    assert keys_of(map(duplicate, client.jobs)) == ["acme/a", "acme/b"]
+    assert keys_of([duplicate(client.leaders).campaign(ttl_ms=LONG_MS)]) == ["acme/c"]
+
+
 class Service:
     def __init__(self, client):
         self.lock = client.lock("a", ttl_ms=LONG_MS, on_lost=self.stop)

@@ -28,11 +28,9 @@ class Election:
         self._key = rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return self._made_by(self._client)
-
-    def _made_by(self, client: Any) -> tuple[Any, ...]:
-        """For ``pickle``: the call of that client's public method that makes this election."""
-        make = functools.partial(client.election, self._key, namespace=self._namespace)
+        """A pickle is the call that makes such an election."""
+        client: Any = self._client  # a FullClient, whose module imports this one
+        make = functools.partial(client._remake, "election", self._key, namespace=self._namespace)
         return operator.call, (make,)
 
     def campaign(
