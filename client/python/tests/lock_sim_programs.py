@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from dataclasses import dataclass
 
-from tenure import LockLostError, LockNotHeldError, LockTimeoutError, UnavailableError, UnknownError
+from tenure import LockLostError, LockTimeoutError, UnavailableError, UnknownError
 
 KEYS = ("a", "b")
 TTLS_MS = (120, 120, 180, 300)
@@ -272,9 +272,8 @@ async def releases_after_a_monitor_has(job, lock):
             job.history.spawn(release_when_lost(job.hold))
             await job.work()
     finally:
-        with contextlib.suppress(LockNotHeldError):
-            release = job.releaser(lock, lease).release()
-            await (asyncio.create_task(release) if job.draw.random() < 0.5 else release)
+        release = job.releaser(lock, lease).release()
+        await (asyncio.create_task(release) if job.draw.random() < 0.5 else release)
 
 
 PROGRAMS = (

@@ -33,5 +33,10 @@ def test_a_late_reply_to_a_waiter_is_not_skipped(monkeypatch):
     run_seed(7010549)
 
 
+@pytest.mark.parametrize("seed", [622, 1746])
+def test_a_release_in_doubt_leaves_an_entry_for_each_later_release(seed):
+    run_seed(seed)
+
+
 def test_a_seed_repeats_its_history():
     assert run_seed(1) == run_seed(1) != run_seed(2)
