@@ -27,7 +27,9 @@ void callers_begin(struct callers *callers, const struct seen_call *call);
 void callers_end(struct callers *callers, const struct seen_call *call,
                  const struct proto_reply *reply);
 
-/* Once a second, logs who has waited for long or has fallen silent. `ends` may be NULL. */
+/* Once a second, logs who has waited for long or has fallen silent. `ends` may be NULL.
+ * A sidecar sees no lease expire. So it logs no silence of a process that has ever taken or lost a
+ * lease, and whose last call released or lost one: others may have taken all its remaining keys. */
 void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now_ns);
 
 /* Asks this node's table whether `owner` holds `key`. */

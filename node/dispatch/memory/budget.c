@@ -1,4 +1,4 @@
-/* The shares are those that docs/sizing.md gives. */
+/* docs/sizing.md gives operators the budget and the clients' share. */
 #include "node/dispatch/memory/budget.h"
 
 #include <stdlib.h>

@@ -29,7 +29,8 @@ void memory_notices_receive(struct memory_notices *notices, uint64_t peer_id, st
 
 uint64_t memory_notices_budget_of(const struct memory_notices *notices, uint64_t node_id);
 
-/* Returns the largest budget that a majority of the voters has. */
+/* Returns the largest budget that a majority of the voters has. A voter that has not reported its
+ * budget counts with this node's. */
 uint64_t memory_notices_cluster_budget(const struct memory_notices *notices);
 
 /* Returns the names that this node or a peer has last found, with commas between them. The list may
