@@ -152,6 +152,7 @@ def test_installer_upgrades_and_goes_back(host: Host) -> None:
 
 @pytest.mark.parametrize("first", [WHEEL, COPY], ids=["wheel", "copy"])
 def test_change_to_the_installer_and_remove(host: Host, first: str) -> None:
+    """The installer keeps the plugin's existing entry in config.yaml, and adds no second one."""
     host.play("last", first, ENTRY)
     host.play("today", "cd ~/deer-flow/backend; rm -rf tenure msgpack", INSTALL)
     host.run(REMOVE)

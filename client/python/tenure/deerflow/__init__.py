@@ -389,7 +389,8 @@ def install(*, allow_other_urls: bool | None = None) -> None:
     It connects to nothing, and may run any number of times: the last call counts. It imports
     DeerFlow's providers. But called from a .pth file or a prompt, it leaves its work and its errors
     to the first import of a provider. Scripts, the terminal program and the embedded client call
-    it. A gateway calls `install_extension` instead.
+    it. A gateway calls `install_extension` instead. Do not call it from a ``sitecustomize`` module,
+    because DeerFlow has a module of that name.
 
     Args:
         allow_other_urls: True: URLs that are not ours get DeerFlow's own Redis store, with a

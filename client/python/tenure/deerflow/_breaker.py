@@ -7,6 +7,15 @@ thread waits for the cluster in their place.
 
 It takes no lock, because calls come from signal handlers too. A race between two threads costs at
 most one more wait, or a second probe.
+
+If the cluster does not answer in time:
+
+- A gateway that shuts down leaves its sandboxes for adoption. DeerFlow logs them as "owned by
+  another instance".
+- A lease whose release has failed stays until its TTL ends. The probe may restart that TTL once,
+  within 5 s of the failure.
+- E2B's capacity ledger has a breaker of its own, so an outage costs two waits. The breaker treats
+  the reservation of a place as a turn, and the record of a new sandbox as a release.
 """
 
 from __future__ import annotations

@@ -11,6 +11,10 @@ A late pass skips no step, because what has delayed this pool may have delayed t
 
 An orphan whose idle timeout is over skips these steps. Even a full pool adopts it, because the pool
 then stops it at once.
+
+The grace begins when the owner shuts down. A killed owner keeps its leases for up to ``ttl_ms``
+first. A gateway that restarts needs one interval to adopt, so it must be back within the grace and
+three intervals to get in before step 3.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Says why each sandbox has ended: one log record and one count for each end."""
+"""Says why each sandbox has ended: one log record and one count for each end.
+
+A pool learns of a death at the next acquire, at its shutdown, or in a reconciliation. If it first
+stops the sandbox for another reason, such as ``idle``, it reports that reason. Nobody reports a
+sandbox that vanishes while it passes from one gateway to another, or during a restore.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
 """Decides which sandbox an acquire wants: its specification, and the id that follows from the
-user, the thread, the configured version and the contract that the backend has negotiated."""
+user, the thread, the configured version and the contract that the backend has negotiated.
+
+A pool acquires only the sandboxes of its own version, but adopts those of any version.
+"""
 
 from __future__ import annotations
 

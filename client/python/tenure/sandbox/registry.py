@@ -432,7 +432,12 @@ class AsyncSandbox:
         return self._closing is None and self.lease.holds() and not self.lease.may_be_late
 
     def holds(self) -> bool:
-        """Is the turn running, and the lease this gateway's? Answered without I/O."""
+        """Is the turn running, and the lease this gateway's? Answered without I/O.
+
+        After an acquire has raised UnknownError, another gateway may have owned the sandbox. So
+        this is false until the pool has checked the sandbox again. A restore can bring an earlier
+        owner's lease back, so this can become true again there, and false for the later owner.
+        """
         entry = self._entry
         return self._closing is None and entry.is_verified and self._registry.owns(entry)
 

@@ -1,4 +1,8 @@
-"""Where the gateway stands in Docker's networks, which decides how it reaches a container."""
+"""Where the gateway stands in Docker's networks, which decides how it reaches a container.
+
+A gateway in a container cannot use a network with ``enable_icc=false``. That option blocks all
+connections between containers, including the gateway's.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Podman learns of an exit from the container's monitor, conmon. If both are killed together, ``ps``
 and ``inspect`` say "running" for ever, also with ``--sync``.
+
+Unlike Docker, the service of Podman 4.3 creates a mount's source if that is missing, and refuses a
+path with a double quote.
 """
 
 from __future__ import annotations

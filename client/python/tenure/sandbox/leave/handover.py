@@ -60,7 +60,10 @@ class Handovers:
         self._peers = peers
 
     async def write(self, entries: Sequence[Entry], left_by: Exit) -> None:
-        """Call it while the leases are still held. A failure only restarts the idle clocks.
+        """Call it while the leases are still held.
+
+        After a failure, as at the cluster's limit on leases, the sandboxes are ordinary orphans:
+        their idle clocks restart, and the last pool waits for the grace before it stops them.
 
         It asks the cluster which leases it still has. The keeper may have missed a takeover, and
         the record of a later owner must not be replaced.

@@ -6,6 +6,15 @@ Each sandbox has a *slot*: the lease ``slot/ID``, with a permit on ``quota/user/
 The permits are not on the sandbox's own lease, because that lease ends while the sandbox still
 runs: when a gateway dies, when a stop fails, and when a sandbox is left to another gateway. All
 gateways share the slots' owner, so any of them can renew one, and its TTL outlasts an adoption.
+
+Slots cost one more write for each create, each stop, and each takeover from another gateway.
+
+The count is too low in two cases:
+
+- A create times out while its gateway cannot write to the cluster, and then an acquire of the same
+  thread fails on another gateway. That gateway does not know of the create, and may free the slot.
+- An orphan's slot expires. The sandbox counts for the fleet again once it is adopted, and for its
+  user from its next turn.
 """
 
 from __future__ import annotations
