@@ -22,7 +22,10 @@
  *
  * So an older node stops or follows, unless it disowns the newer one, which then stops. Of two
  * equal ones both stop, until an operator recovers one of them again. The word of an ephemeral peer
- * never gets here (handshake.c), since such a peer has no table. */
+ * never gets here (handshake.c), since such a peer has no table.
+ *
+ * Two nodes meet only if they accept each other's certificates. So a recovery during an unfinished
+ * rotation of the CA can lock a sidecar out, which then logs link_refused and must be replaced. */
 #ifndef NODE_CLUSTER_MEETING_H_
 #define NODE_CLUSTER_MEETING_H_
 

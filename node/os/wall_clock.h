@@ -11,7 +11,11 @@
 
 /* Returns the value above which fencing tokens start in a new, restored or recovered cluster: Unix
  * milliseconds times 1,024. Returns 0 if the wall clock is earlier than this program's build date,
- * and so must be wrong. */
+ * and so must be wrong.
+ *
+ * An old cluster's tokens can be above this value, after --token-floor or with a clock that was
+ * ahead. A restore or recovery knows only the tokens in its own data, so only the operator can
+ * compare the new ones with those that databases have seen. */
 uint64_t token_floor_now(void);
 
 /* Return the Unix time, in milliseconds and in seconds. */

@@ -2,7 +2,8 @@
  *
  * The survey dials all members at once, with the stopped node's id, address and certificate. It
  * blocks, and writes no file. A member that is silent costs 4 s, and one without a leader 3 s. It
- * cannot find a cluster whose running members all joined or moved after the node stopped. */
+ * cannot find a cluster whose running members all joined or moved after the node stopped. It
+ * also misses ephemeral nodes, and members that hang or are cut off. */
 #ifndef NODE_SERVER_MEMBER_SURVEY_H_
 #define NODE_SERVER_MEMBER_SURVEY_H_
 

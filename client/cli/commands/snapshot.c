@@ -93,7 +93,8 @@ static enum exit_code fetch(struct saving *saving)
     return EXIT_CODE_DONE;
 }
 
-/* An operator wants a backup most when the quorum is lost, so that failure names another way. */
+/* Saving needs a quorum, because without one no node can tell whether its table is the newest. An
+ * operator wants a backup most when the quorum is lost, so that failure names another way. */
 static enum exit_code report_refusal(const struct saving *saving,
                                      const struct tenure_failure *failure)
 {

@@ -53,7 +53,8 @@ void lease_news_tell_new_token(struct lease_news *news)
         news->told_token = token;
         fprintf(stderr,
                 "tenure: REESTABLISHED token=%llu: the cluster lost the lease, as in a restore or "
-                "purge. The command goes on with the old TENURE_TOKEN=%llu.\n",
+                "purge. The command goes on with the old TENURE_TOKEN=%llu. Restart it if it "
+                "uses that token.\n",
                 (unsigned long long)token, (unsigned long long)news->token);
     }
 }

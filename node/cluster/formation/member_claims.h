@@ -5,6 +5,9 @@
  * cluster (claims_peer in links.h). A node that is claimed does not bootstrap. If it has a cluster
  * of its own already, both ends report that there are two.
  *
+ * A recovery removes the lost nodes from the members. The recovered cluster goes on claiming them
+ * until it has its full number of voters again, and for three days at most.
+ *
  * Anyone can forge a claim. So a claim may delay a bootstrap or raise a warning, and must never
  * stop a cluster. */
 #ifndef NODE_CLUSTER_FORMATION_MEMBER_CLAIMS_H_
