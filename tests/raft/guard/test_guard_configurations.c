@@ -278,7 +278,7 @@ UNIT(test_guard__a_snapshot_with_a_later_change_is_corrected_from_the_log)
     one_node_destroy(node);
 }
 
-/* Another limit of older-versions.md. A snapshot that undoes a committed change looks the same as
+/* Another limit of upgrading.md. A snapshot that undoes a committed change looks the same as
  * one from the other side of a rolled-back cluster, so the node takes it as it is. */
 UNIT(test_guard__a_received_snapshot_keeps_its_configuration)
 {
@@ -289,7 +289,7 @@ UNIT(test_guard__a_received_snapshot_keeps_its_configuration)
     one_node_destroy(node);
 }
 
-/* The limit that older-versions.md states: nothing on this node still has the skipped change. */
+/* The limit that upgrading.md states: nothing on this node still has the skipped change. */
 UNIT(test_guard__outdated_voters_without_a_trace_last_until_the_next_change)
 {
     struct one_node *node = upgraded_with_outdated_snapshot(1, GUARD_WORKAROUNDS_ALL);
