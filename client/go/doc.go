@@ -9,7 +9,8 @@
 // A context bounds the call that it is passed to, never the holding. A call keeps trying until its
 // context's deadline, or for 5 s if there is none; only Lock, Do, Campaign and Observe go on
 // without one. When a call that asks for a lease fails or is canceled, the client gives up in the
-// background whatever that call was granted, and its place in the queue.
+// background whatever that call was granted, and its place in the queue. That normally takes at
+// most 2 s. In an outage the client tries for the TTL plus 5 s, and then leaves both to expire.
 //
 // A [*Refusal] is the cluster's decision, such as that another owner has the key. An [*Error] never
 // means that. Test both with [errors.Is] and this package's Err variables.

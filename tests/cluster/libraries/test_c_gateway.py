@@ -234,30 +234,49 @@ def case_c_gateway_bad_arguments() -> None:
             check(done.returncode == 1 and cause in done.stderr, f"{arguments}: {done}")
 
 
-def case_manual_gateway_in_c() -> None:
-    """The page's block runs on the installed files, in a network of its own for its fixed ports."""
+def block_of(page: str, heading: str, language: str) -> str:
+    """Returns the first block of that language under a heading of the manual."""
+    text = pathlib.Path(ROOT, "docs", page).read_text("utf-8")
+    return re.search(rf"^## {heading}$.*?^```{language}\n(.*?)^```", text, re.M | re.S)[1]
+
+
+def run_on_installed_files(directory: pathlib.Path, commands: str) -> str:
+    """Returns the commands' output. They get a network of their own, for their fixed ports."""
     build = pathlib.Path(os.environ["TENURE_BUILD"])
-    page = pathlib.Path(ROOT, "docs/gateways.md").read_text("utf-8")
-    block = re.search(r"^## A gateway in C$.*?^```sh\n(.*?)^```", page, re.M | re.S)[1]
     # A library with a sanitizer needs that of the same compiler in the program too.
     cache = dict(re.findall(r"(?m)^(\w+):\w+=(.*)", (build / "CMakeCache.txt").read_text()))
     prefix = unshare("--net")
+    for component in ("libtenure", "libtenure-node"):
+        subprocess.run(["cmake", "--install", build, "--prefix", directory / "usr",
+                        "--component", component], check=True, stdout=subprocess.DEVNULL)
+    [library] = directory.rglob("libtenure-node.so")
+    script = f"""ip link set lo up
+        cc() {{ command {cache["CMAKE_C_COMPILER"]} {cache["CMAKE_C_FLAGS"]} "$@"; }}
+        {commands}"""
+    with open(directory / "said", "wb") as out, open(directory / "log", "wb") as log:
+        subprocess.run([*prefix, "sh", "-ec", script], cwd=directory, stdin=subprocess.DEVNULL,
+                       stdout=out, stderr=log, timeout=2 * HANG_S, check=True, env={
+                           **os.environ, "PATH": f"{build}:{os.environ['PATH']}",
+                           "PKG_CONFIG_PATH": f"{library.parent}/pkgconfig",
+                           "LD_LIBRARY_PATH": str(library.parent)})
+    return (directory / "said").read_text()
+
+
+def case_manual_gateway_in_c() -> None:
+    copy = "mkdir empty; cd empty; cp ../usr/share/doc/tenure/examples/gateway/* .\n"
+    block = block_of("gateways.md", "A gateway in C", "sh")
     with workplace() as directory:
-        for component in ("libtenure", "libtenure-node"):
-            subprocess.run(["cmake", "--install", build, "--prefix", directory / "usr",
-                            "--component", component], check=True, stdout=subprocess.DEVNULL)
-        [library] = directory.rglob("libtenure-node.so")
-        script = f"""ip link set lo up
-            cc() {{ command {cache["CMAKE_C_COMPILER"]} {cache["CMAKE_C_FLAGS"]} "$@"; }}
-            mkdir empty; cd empty; cp ../usr/share/doc/tenure/examples/gateway/* .
-            {block}"""
-        with open(directory / "said", "wb") as out, open(directory / "log", "wb") as log:
-            subprocess.run([*prefix, "sh", "-ec", script], cwd=directory, stdin=subprocess.DEVNULL,
-                           stdout=out, stderr=log, timeout=2 * HANG_S, check=True, env={
-                               **os.environ, "PATH": f"{build}:{os.environ['PATH']}",
-                               "PKG_CONFIG_PATH": f"{library.parent}/pkgconfig",
-                               "LD_LIBRARY_PATH": str(library.parent)})
-        said = (directory / "said").read_text()
+        said = run_on_installed_files(directory, copy + block)
         check(re.fullmatch(r"turn \d+ in sandbox (\d+): done\n(turn \d+ in sandbox \1: done\n){2}"
                            r"\1 stop \d+\n", said), f"the block prints {said!r}")
         wait_until(lambda: not children(), "the sandbox's process ends", HANG_S, 0.1)
+
+
+def case_manual_embedded_node() -> None:
+    """The threads of three servers print under one lock, so their tokens come in order."""
+    section = "c.md", "Operating an embedded node"
+    with workplace() as directory:
+        (directory / "server.c").write_text(block_of(*section, "c"))
+        said = run_on_installed_files(directory, block_of(*section, "sh"))
+        tokens = [int(token) for token in re.findall(r"working with fencing token (\d+)", said)]
+        check(len(tokens) > 12 and tokens == sorted(set(tokens)), f"the block prints {said!r}")

@@ -181,6 +181,7 @@ def case_json_example_node_imported():
             check(example.lines("lost:") == [["lost:", "max_hold"]],
                   "the page's `catch` finds the loss when the block throws too")
             check(example.lines("exporting"), "the page's semaphore runs")
+            check(example.lines("reading,"), "the page's read lock runs")
             check(example.lines("leading"), "the page's election runs")
             check(not api.result("describe", key="taken")["waiting"], "a ticket is left")
             check(not api.owner_of("job") and not api.owner_of("deploy"), "a lease is left")
