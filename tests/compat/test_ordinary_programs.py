@@ -1,7 +1,7 @@
 """Ordinary programs, without faults, against the previous release and today's nodes. A kind of
 call that the release always served must be served today. A refusal such as HELD counts as served.
 
-The one exception is AMBIGUOUS, which docs/late-calls.md describes."""
+The one exception is AMBIGUOUS, which "Limits of P13" in docs/protocol.md describes."""
 import collections
 import contextlib
 import http.client

@@ -1,7 +1,7 @@
 """Callers give calls up at any moment and use their key again at once, while a rival polls it.
 The rival must never be granted a key that its caller may still believe in. See README.md.
 
-The test leaves out the cases where the rule does not hold (docs/late-calls.md):
+The test leaves out the cases where the rule does not hold ("Limits of P13" in docs/protocol.md):
 
 - stalled connections of Redis clients, and of HTTP clients without `index`
 - reads by HTTP and Redis callers that use several nodes

@@ -99,6 +99,10 @@ def case_python_guide_election(client):
         said = subprocess.check_output(["curl", "-s", "--unix-socket", "web.sock", "web/leader"])
         name = f"{socket.gethostname()}:{process.pid}"
         check(said.decode() == f'{{"leader":"{name}"}}', f"/leader answers {said}")
+        said = subprocess.check_output(
+            ["curl", "-s", "-X", "POST", "--unix-socket", "web.sock", "web/reports/1"])
+        check(said.startswith(b'{"token":'), f"the handler with a lock answers {said}")
+        check(client.owner("report/1") is None, "the handler has not released its lock")
         process.send_signal(signal.SIGTERM)
         process.wait()
     check(election.leader() is None, "the service has not resigned")
