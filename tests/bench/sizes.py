@@ -12,7 +12,10 @@ from node_process import cpu_s
 from peers import Redis
 from trial import REDIS, TENURE, Trial
 
-BASE_MB, LEASE_BYTES, TOMBSTONE_BYTES = 64, 700, 1200  # as in docs/sizing.md
+BASE_MB, LEASE_BYTES = 64, 700  # as in docs/sizing.md
+# The most that a tombstone itself may take. docs/sizing.md asks for 2,800 bytes of memory for each,
+# because tombstones get only a third of the free room.
+TOMBSTONE_BYTES = 1200
 KEEPER_TTL_MS = 20000
 REST_S = 20  # for the snapshot that follows a load, and the return of the log's memory
 JOINING_S = 110  # for all members, with what is measured on the way
@@ -87,7 +90,7 @@ def restart_redis(trial, leases):
 
 
 def play_own_owners(trial: Trial, each: int) -> None:
-    """The peak with so many leases and as many tombstones, beside the rule of sizing.md."""
+    """The peak with so many leases and as many tombstones, beside its estimate."""
     figures = large.own_owners(trial.programs, trial.folder, each, each)
     trial.add(f"owners/{each}", TENURE, figures)
     peak_mb = figures["peak_mb"]
