@@ -1,4 +1,4 @@
-"""Writes benchmarks.md and its plots from the published rows. The fixed text is page.txt."""
+"""Writes two pages and the plots from the published rows. The fixed text is in the TEMPLATES."""
 import os
 import re
 import string
@@ -14,6 +14,7 @@ from rates import DEPTH
 from trial import ETCD, REDIS, REPLICATED, TENURE
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+TEMPLATES = {"page.txt": "docs/benchmarks.md", "results.txt": "tests/bench/results.md"}
 NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: "One Redis"}
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
@@ -171,28 +172,32 @@ class Page:
                           for label, title in panels.items()}, NAMES)
 
 
-def write(published, folder):
-    """Returns the headline."""
+def write(published, root):
+    """Writes into the tree at `root`, and returns the headline."""
     page = Page(published)
-    os.makedirs(os.path.join(folder, "benchmarks"), exist_ok=True)
-    page.plot(os.path.join(folder, "benchmarks", "rates.svg"), {
+    pictures = os.path.join(root, "docs", "benchmarks")
+    os.makedirs(pictures, exist_ok=True)
+    page.plot(os.path.join(pictures, "rates.svg"), {
         rows.REMOTE.label: "Takes per s, TCP", rows.TAKES.label: "Takes per s, socket",
         rows.READS.label: "Reads per s"})
-    page.plot(os.path.join(folder, "benchmarks", "times.svg"), {
+    page.plot(os.path.join(pictures, "times.svg"), {
         rows.MIXED.label: "Mixed load, p99 in ms", rows.KILLED.label: "Leader killed, ms",
         rows.CUT.label: "Leader cut off, ms"})
-    with open(os.path.join(HERE, "page.txt"), encoding="utf-8") as file:
-        text = string.Template(file.read()).substitute(
-            headline=page.headline(), results=page.compared(rows.MAIN), losses=page.losses(),
-            port=table([rows.PORT_HEAD, ""], page.cells(rows.AT_PORT)),
-            sidecars=table([rows.SIDECARS_HEAD, ""], page.cells(rows.WITH_SIDECARS)),
-            one_voter=page.one_voter(), libraries=page.libraries(),
-            further=page.compared([rows.SET, *rows.FURTHER]),
-            alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
-            outlasted=page.outlasted(), handovers=page.handovers(),
-            trouble=BEFORE_KILL_S + AFTER_KILL_S,
-            depth=DEPTH, others=round(disturbance.OTHERS_MAX * 100),
-            sync_factor=disturbance.SYNC_FACTOR_MAX, rounds_min=disturbance.ROUNDS_MIN)
-    with open(os.path.join(folder, "benchmarks.md"), "w", encoding="utf-8") as file:
-        file.write(re.sub(r"\n{3,}", "\n\n", text))
+    for template, name in TEMPLATES.items():
+        with open(os.path.join(HERE, template), encoding="utf-8") as file:
+            text = string.Template(file.read()).substitute(
+                headline=page.headline(), results=page.compared(rows.MAIN), losses=page.losses(),
+                port=table([rows.PORT_HEAD, ""], page.cells(rows.AT_PORT)),
+                sidecars=table([rows.SIDECARS_HEAD, ""], page.cells(rows.WITH_SIDECARS)),
+                one_voter=page.one_voter(), libraries=page.libraries(),
+                further=page.compared([rows.SET, *rows.FURTHER]),
+                alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
+                outlasted=page.outlasted(), handovers=page.handovers(),
+                trouble=BEFORE_KILL_S + AFTER_KILL_S,
+                depth=DEPTH, others=round(disturbance.OTHERS_MAX * 100),
+                sync_factor=disturbance.SYNC_FACTOR_MAX, rounds_min=disturbance.ROUNDS_MIN)
+        path = os.path.join(root, name)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with open(path, "w", encoding="utf-8") as file:
+            file.write(re.sub(r"\n{3,}", "\n\n", text))
     return page.headline()
