@@ -246,6 +246,8 @@ static bool end_keeper(struct ending *ending, struct tenure_keeper *keeper)
 size_t tenure_client_shutdown(struct tenure_client **client, struct tenure_keeper **keeper,
                               const struct tenure_shutdown *how)
 {
+    static const struct tenure_shutdown defaults = {};
+    how = how != nullptr ? how : &defaults;
     uint64_t length_ms = how->deadline_ms != 0 ? how->deadline_ms : (*client)->deadline_ms;
     struct ending ending = {.client = *client,
                             .how = how,

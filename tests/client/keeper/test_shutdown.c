@@ -168,6 +168,13 @@ UNIT_WITH(test_shutdown__without_a_keeper_the_client_ends, gateway_set_up, gatew
     assert_null(fixture->other);
 }
 
+UNIT_WITH(test_shutdown__the_options_may_be_null, gateway_set_up, gateway_tear_down)
+{
+    struct fixture *fixture = *state;
+    assert_int_equal(shut_down(fixture, nullptr), 0);
+    expect_freed(fixture);
+}
+
 struct quitter {
     struct tenure_client *client;
     struct tenure_keeper *keeper;
