@@ -33,7 +33,7 @@
 /* Each word costs one scan of every name that a step has fetched. */
 #define QUERY_WORDS_MAX 16u
 
-/* Case folding makes a string at most this many times as long, as it does U+0390. */
+/* Folding makes a string at most this many times as long, as it does U+1D160. */
 #define FOLD_GROWTH ((size_t)3)
 
 struct lease_searches {
@@ -553,8 +553,9 @@ static bool is_ascii(struct slice text)
     return bits < 0x80;
 }
 
-/* Copies up to `size` bytes of `text` with its case folded, and returns their number. The C library
- * would need a locale for that, which a static program may not find. ASCII needs no allocation. */
+/* Copies up to `size` bytes of `text` with its case folded and its accents composed (NFC), and
+ * returns their number. The C library would need a locale for that, which a static program may not
+ * find. ASCII needs no allocation. */
 static size_t copy_folded(uint8_t *out, size_t size, struct slice text)
 {
     size_t len = min_u64(text.len, size);
@@ -566,8 +567,8 @@ static size_t copy_folded(uint8_t *out, size_t size, struct slice text)
         return len;
     }
     uint8_t *folded = nullptr;
-    utf8proc_ssize_t folded_len =
-        utf8proc_map(text.base, (utf8proc_ssize_t)text.len, &folded, UTF8PROC_CASEFOLD);
+    utf8proc_ssize_t folded_len = utf8proc_map(text.base, (utf8proc_ssize_t)text.len, &folded,
+                                               UTF8PROC_CASEFOLD | UTF8PROC_COMPOSE);
     if (folded_len >= 0) { /* a query need not be UTF-8 */
         len = min_u64((size_t)folded_len, size);
         memcpy(out, folded, len);

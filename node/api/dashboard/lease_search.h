@@ -1,9 +1,9 @@
 /* Searches through the leases of all namespaces, in the order of namespace and key.
  *
  * A lease matches if each word of the query occurs in its namespace, key or owner, ignoring the
- * case of all letters. A hidden owner (dashboard_json.h) matches nothing. There is no index, so a
- * search scans the table: one page of `list` per loop turn, and a bounded number of pages per
- * request. The reply says where the next request should continue.
+ * case of all letters and whether accents are composed. A hidden owner (dashboard_json.h) matches
+ * nothing. There is no index, so a search scans the table: one page of `list` per loop turn, and a
+ * bounded number of pages per request. The reply says where the next request should continue.
  *
  *   q          the words, at most 16; absent: every lease
  *   state      own or del; absent: both

@@ -39,6 +39,9 @@ static const uint8_t index_html[] = {
 static const uint8_t leases_js[] = {
 #embed "page/leases.js"
 };
+static const uint8_t permits_js[] = {
+#embed "page/permits.js"
+};
 static const uint8_t plots_js[] = {
 #embed "page/plots.js"
 };
@@ -50,6 +53,9 @@ static const uint8_t stream_js[] = {
 };
 static const uint8_t style_css[] = {
 #embed "page/style.css"
+};
+static const uint8_t times_js[] = {
+#embed "page/times.js"
 };
 static const uint8_t total_js[] = {
 #embed "page/total.js"
@@ -73,10 +79,12 @@ static const struct page_file files[] = {
     {"/icon.svg", SVG, {icon_svg, sizeof icon_svg}},
     {"/", HTML, {index_html, sizeof index_html}},
     {"/leases.js", JAVASCRIPT, {leases_js, sizeof leases_js}},
+    {"/permits.js", JAVASCRIPT, {permits_js, sizeof permits_js}},
     {"/plots.js", JAVASCRIPT, {plots_js, sizeof plots_js}},
     {"/queues.js", JAVASCRIPT, {queues_js, sizeof queues_js}},
     {"/stream.js", JAVASCRIPT, {stream_js, sizeof stream_js}},
     {"/style.css", CSS, {style_css, sizeof style_css}},
+    {"/times.js", JAVASCRIPT, {times_js, sizeof times_js}},
     {"/total.js", JAVASCRIPT, {total_js, sizeof total_js}},
     {"/view.js", JAVASCRIPT, {view_js, sizeof view_js}},
     {"/why.js", JAVASCRIPT, {why_js, sizeof why_js}},

@@ -12,6 +12,12 @@ HOUR_MS = 3_600_000
 MARKUP = '<script>window.ran=1</script><img src=x onerror="window.ran=1">'
 SECRET = "s3cret-value"
 COUNTS_MAX = 1500  # of one reply
+HOLD_REPLIES = """
+    const [part, plainFetch] = [arguments[0], window.fetch];
+    const { promise, resolve } = Promise.withResolvers();
+    window.fetch = (url, options) => (String(url).includes(part)
+        ? promise.then(() => plainFetch(url)) : plainFetch(url, options));
+    window.passReplies = () => { window.fetch = plainFetch; resolve(); };"""
 
 
 @contextlib.contextmanager
@@ -44,6 +50,14 @@ def open_dashboard(width=1280):
             yield browser, cluster, node, api
         said = [entry for entry in browser.complaints() if entry["source"] != "network"]
         check(not said, f"the console says {said}")
+
+
+@contextlib.contextmanager
+def held_replies(browser, part):
+    """The page's requests with that in their address get no answer before the block ends."""
+    browser.run(HOLD_REPLIES, part)
+    yield
+    browser.run("window.passReplies()")
 
 
 def get(node, path, headers=None, **query):

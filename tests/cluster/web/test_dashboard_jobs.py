@@ -1,12 +1,13 @@
 """An operator's jobs on the dashboard: following a queue, finding a holder, reading an outage."""
 import json
+import pathlib
 import re
 import subprocess
 import sys
 
-from access_bed import Token, basic, change, grant, with_token
+from access_bed import Token, basic, change, grant, http_connection, with_token
 from browser import open_browser
-from dashboard_bed import HOUR_MS, SECRET, cluster_with_http, get, open_dashboard
+from dashboard_bed import HOUR_MS, SECRET, cluster_with_http, get, held_replies, open_dashboard
 from harness import check, wait_until
 from held_commands import WAITS, Held, leave
 
@@ -36,6 +37,28 @@ def share_owner(node, api, ns, owner):
     api.claim("k", ns=ns, owner=owner, ttl_ms=HOUR_MS)
 
 
+def check_says_searching(browser):
+    """No answer to earlier words stands as that to the present ones."""
+    def type_into(field, words):
+        browser.click(field)
+        browser.run("document.activeElement.select()")
+        browser.press(words)
+
+    type_into("#search", "zzz")
+    browser.wait_for("#leases-empty", "No lease matches")
+    for field, answer, rows in (("#search", "#leases-empty", "#lease-rows"),
+                                ("#queue-search", "#queue-note", "#queue-rows")):
+        with held_replies(browser, "?q="):
+            type_into(field, "back")
+            check((said := browser.texts(answer)) == ["Searching…"], f"{answer} says {said}")
+        browser.wait_for(rows, "backup")
+    with held_replies(browser, "state=del"):
+        browser.click("#states [value=del]")
+        check((said := browser.texts("#lease-note")) == ["Searching…"], f"the note is {said}")
+        browser.wait_for("[aria-busy=true]", "backup")
+    browser.wait_for("#leases-empty", "No lease matches")
+
+
 def case_dashboard_gives_a_holder_only_an_age() -> None:
     """A time of day that is derived from the age would be late by every outage."""
     with open_dashboard() as (browser, _, _, api):
@@ -62,6 +85,7 @@ def case_dashboard_card_keeps_a_row_that_matches() -> None:
         check(all("backup" in note for note in notes), f"the card has said {notes}")
         browser.press("x")
         browser.wait_for("#queue-note", "No key matches")
+        check_says_searching(browser)
 
 
 def case_dashboard_search_spans_a_semaphore_and_its_holder() -> None:
@@ -73,6 +97,18 @@ def case_dashboard_search_spans_a_semaphore_and_its_holder() -> None:
                             ("gpus", ["j1", "j2"])):
             browser.open(f"http://127.0.0.1:{node.http_port}/?q={words}")
             browser.wait_for_all("td.key button", keys)
+
+        # Also without a search, and whichever key the card shows.
+        api.one("acquire", "j4", owner="bob", ttl_ms=HOUR_MS,
+                **{"!permits": [{"key": pool, "limit": 4} for pool in ("gpus", "io")]})
+        browser.open(f"http://127.0.0.1:{node.http_port}/")
+        browser.wait_for("#queue-rows button", "io")
+        browser.click("#queue-rows tr:last-child")
+        browser.wait_for("#queue-note", "io: ")
+        browser.wait_for_all("td.key .permit", ["gpus", "gpus", "io", "gpus, io"])
+        api.one("acquire", "j4", owner="bob", ttl_ms=HOUR_MS,
+                **{"!permits": [{"key": "io", "limit": 4}]})
+        browser.wait_for_all("td.key .permit", ["gpus", "gpus", "io", "io"])
 
 
 def case_dashboard_keeps_the_selected_key() -> None:
@@ -94,6 +130,13 @@ def case_dashboard_keeps_the_selected_key() -> None:
             check_selected(["m", "a", "z"])
             browser.click("#queue-rows tr:nth-child(2)")
             browser.wait_for_all("#queue-rows button", ["a", "z"])
+
+            # The page itself selects the first key, which stays just the same.
+            browser.driver.refresh()
+            browser.wait_for("#queue-note", "a: locked · 1 waiting")
+            other.one("release", "a", owner="holder")
+            browser.wait_for("#queue-note", "a: locked · nobody waits")
+            browser.wait_for_all("#share-rows button > :last-child", ["next"])
 
 
 def case_dashboard_names_the_semaphore_of_a_hold() -> None:
@@ -169,3 +212,55 @@ def case_dashboard_suggests_no_command_without_a_quorum() -> None:
         check(not any("tenure " in text or "All quiet" in text for text in said), said)
         other.start()
         browser.wait_for("#leases-empty code", "tenure claim")
+        check_paused_times(browser, cluster, node, other)
+
+
+def check_paused_times(browser, cluster, node, other):
+    """`node` and `other` are the quorum."""
+    def wait_for_times(is_paused):
+        for times in "td.left", "td.held", "td.age", "#lease-facts dd:nth-last-of-type(-n+2)":
+            wait_until(lambda: {"paused" in text for text in browser.texts(times)} == {is_paused},
+                       f"{times} is {'paused' if is_paused else 'running'}", pause_s=0.05)
+
+    with node.api() as api:
+        api.retry(lambda: api.one("acquire", "job", owner="a", ttl_ms=HOUR_MS,
+                                  **{"!permits": [{"key": "gpus", "limit": 4}]}))
+    browser.wait_for("td.key", "job")
+    browser.click("td.key button")
+    wait_for_times(is_paused=False)
+    other.kill()
+    wait_for_times(is_paused=True)
+    cluster.restart(other)
+    wait_for_times(is_paused=False)
+
+
+def case_dashboard_names_a_revoked_token() -> None:
+    with open_dashboard() as (browser, cluster, node, _):
+        password = pathlib.Path(cluster.folder, "password")
+        password.touch(0o600)
+        password.write_text(SECRET * 2, encoding="ascii")
+        grant(node, "viewer", "read", "*")
+        token = Token(node, "viewer")
+        node.stop()
+        node.options += ["--http-password-file", str(password)]
+        cluster.restart(node)
+        cluster.wait_ready()
+        browser.open(f"http://viewer:{token.secret}@127.0.0.1:{node.http_port}/")
+        browser.wait_for("#verdict", "Healthy")
+        change(node, "revoke_token", value=token.id)
+        browser.wait_for("#verdict", "Access refused")
+        browser.run("performance.clearResourceTimings()")
+        count_requests = "return performance.getEntriesByType('resource').length"
+        wait_until(lambda: browser.run(count_requests) > 2,
+                   "polls without the token, which the browser has forgotten")
+        [said] = browser.texts("#summary")
+        check("access token" in said and "password" not in said and "serving" not in said, said)
+
+        # Only the page itself makes the browser ask for another login.
+        for path in "/", "/api/overview":
+            for secret, named in (token.secret, "access token"), ("wrong", "password"):
+                with http_connection(node) as connection:
+                    connection.request("GET", path, headers=basic("viewer", secret))
+                    reply = connection.getresponse()
+                    check(reply.status == 401 and named in reply.read().decode(), f"no {named}")
+                    check(bool(reply.getheader("WWW-Authenticate")) == (path == "/"), path)

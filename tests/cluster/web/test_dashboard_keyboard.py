@@ -55,6 +55,23 @@ def case_dashboard_enter_keeps_the_focus() -> None:
         browser.press("ESCAPE")
         check_focus(browser, "td.key button")
 
+        # The row with the focus goes: for a filter, behind its dialog, and as the last one.
+        api.many("claim", [f"k{n:02}" for n in range(30)], owner="b", ttl_ms=HOUR_MS)
+        browser.wait_for("td.key", "k00")
+        enter("#next")
+        browser.wait_for("td.key", "k29")
+        enter("#lease-rows tr:last-child td.owner button")
+        browser.wait_for("td.key", "k00")
+        check_focus(browser, "td.owner button")
+        enter("td.key button")
+        api.one("release", "k00", owner="b")
+        browser.wait_for("td.key", "k25")
+        browser.press("ESCAPE")
+        wait_until(lambda: browser.texts("td.key button:focus") == ["k01"], "the next row's focus")
+        api.result("release_all", owner="b")
+        browser.wait_for("#leases-empty", "No lease matches")
+        check_focus(browser, ".leases")
+
 
 def case_dashboard_reading_order_on_a_phone() -> None:
     """Tab follows the document's order, so no control may stand above the one before it."""

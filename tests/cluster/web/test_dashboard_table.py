@@ -95,6 +95,18 @@ def check_large_table(browser, page, api):
                browser.texts("#owner-note") != ["Counting…"] and browser.click("#count-all"),
                "all owners are counted", pause_s=0.5)
 
+    # A search that is too long to be repeated tells its age.
+    browser.open(f"{page}?q=34999")
+    shows(browser, ["34999"])
+    api.one("release", "34999", ns="large", owner="many")
+    browser.wait_for("#lease-note", "as of")
+    age = browser.wait_for("#lease-age", "s ago")
+    wait_until(lambda: browser.texts("#lease-age") != [age], "the age grows", pause_s=0.1)
+    browser.press("/", "ENTER")
+    browser.wait_for("#leases-empty", "No lease matches")
+    browser.wait_for("#lease-age", "s ago")
+    browser.wait_for("#owner-note", "as of")
+
 
 def check_many_owners(node, api):
     """More than one reply holds."""

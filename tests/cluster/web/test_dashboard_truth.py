@@ -168,6 +168,40 @@ def case_dashboard_search_ignores_case() -> None:
             query = urllib.parse.urlencode({"q": words})
             browser.open(f"http://127.0.0.1:{node.http_port}/?{query}")
             browser.wait_for_all("td.key", [key])
+        check_search_takes_names_as_shown(browser, api)
+
+
+def check_search_takes_names_as_shown(browser, api):
+    """With accents in either form, shortened by the page or by `describe`, or spelled out."""
+    def search(words, keys):
+        browser.run("document.getElementById('search').value = arguments[0]", words)
+        browser.click("#search")
+        browser.press("ENTER")
+        wait_until(lambda: browser.texts("td.key button") == keys and
+                   not browser.texts("[aria-busy=true]"), f"{words!r} finds {keys}", pause_s=0.05)
+
+    decomposed, generated = "re\u0301sume\u0301", "worker-7:0123456789abcdef0123456789abcdef:42"
+    for key, owner in ((decomposed, "x"), ("made", generated), ("in\u200bvisible", "x"),
+                       ("...", "x")):
+        api.claim(key, owner=owner, ttl_ms=HOUR_MS)
+    search("made", ["made"])
+    [shown] = browser.texts("td.owner")
+    check("…" in shown, f"{shown} is not shortened")
+    for words, key in ((shown, "made"), ("R\u00c9SUM\u00c9", decomposed), ("e\u0301mile", "a"),
+                       (shown.replace("…", "..."), "made"), ("...", "..."),
+                       ("in\\u{200b}visible", "in\\u{200b}visible"),
+                       (f"made\tdefault\u00a0{shown}", "made")):
+        search(words, [key])
+
+    api.one("acquire", "job", owner=generated, ttl_ms=HOUR_MS,
+            **{"!permits": [{"key": f"{decomposed}s", "limit": 4}]})
+    browser.wait_for("#queue-rows", decomposed)
+    search(f"r\u00e9sum\u00e9s {shown}", ["job"])
+    browser.click("#queue-search")
+    browser.press("r\u00e9sum\u00e9sx")
+    browser.wait_for("#queue-note", "No key matches")
+    browser.press("\ue003")  # Backspace
+    browser.wait_for("#queue-rows", decomposed)
 
 
 def case_dashboard_dialog_keeps_a_selection() -> None:

@@ -10,6 +10,7 @@ import { refreshLeases } from "./leases.js";
 import { addSample } from "./plots.js";
 import { refreshQueues } from "./queues.js";
 import { setStreamWanted } from "./stream.js";
+import { noteClock } from "./times.js";
 
 const POLL_MS = 500;
 
@@ -68,8 +69,8 @@ function showIdentity({ status }) {
   ].filter(Boolean).map((part) => part.replaceAll(" ", "\u00a0")).join("  ·  "));
 }
 
-const PARTS = [showHealth, showIdentity, showCluster, addSample, noteClusterChanges, refreshLeases,
-  refreshQueues, refreshCounts, refreshDetails];
+const PARTS = [showHealth, showIdentity, showCluster, addSample, noteClusterChanges, noteClock,
+  refreshLeases, refreshQueues, refreshCounts, refreshDetails];
 
 async function poll() {
   let version = null;

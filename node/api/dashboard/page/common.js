@@ -58,15 +58,38 @@ function update(present, wanted) {
   setChildren(present, ...wanted.childNodes);
 }
 
+// Returns a function that puts a lost focus back, if it is in a table now. When its row has gone by
+// then, the row in that place gets it, or else the region around the table.
+export function saveFocus() {
+  const focused = document.activeElement;
+  const cell = focused.closest("td");
+  if (!cell) {
+    return () => {};
+  }
+  const body = cell.closest("tbody");
+  const [rowIndex, column] = [cell.parentNode.sectionRowIndex, cell.cellIndex];
+  return () => {
+    if (!document.activeElement.matches("body, dialog *")) {
+      return; // it is not lost
+    }
+    const row = body.rows[Math.min(rowIndex, body.rows.length - 1)];
+    const heir = row?.cells[column].querySelector("button") ?? row?.querySelector("button") ??
+      body.closest("[tabindex]");
+    (focused.isConnected ? focused : heir).focus({ preventScroll: true });
+  };
+}
+
 // A row stays in place, and with it the keyboard's focus.
 export function showRows(body, rows) {
+  const restoreFocus = saveFocus();
   rows.forEach((cells, index) => setChildren(body.rows[index] ?? body.insertRow(), ...cells));
   [...body.rows].slice(rows.length).forEach((row) => row.remove());
+  restoreFocus();
 }
 
 // For rows that come, go and move: each item keeps its row, and with it the keyboard's focus.
 export function showItems(body, items, cellsOf) {
-  const focused = document.activeElement;
+  const restoreFocus = saveFocus();
   const wanted = new Set(items.map(idOfKey));
   [...body.rows].filter((row) => !wanted.has(row.dataset.id)).forEach((row) => row.remove());
   const rows = new Map([...body.rows].map((row) => [row.dataset.id, row]));
@@ -77,18 +100,27 @@ export function showItems(body, items, cellsOf) {
     }
     setChildren(row, ...cellsOf(item));
   });
-  if (body.contains(focused)) {
-    focused.focus({ preventScroll: true }); // a row that moves loses the focus
-  }
+  restoreFocus(); // a row that moves loses the focus too
 }
 
 export const idOfKey = ({ ns, key }) => `${ns} ${key}`;
 
 export const wordsOf = (query) => query.split(" ").filter(Boolean);
 
-const folded = (text) => text.toLowerCase().toUpperCase();
+// Turns what was typed into a query, so that a name can be pasted as it is shown. The ends of a
+// shortened name become two words, and a character that visible() spells out becomes itself.
+export function queryOf(typed) {
+  const words = typed.replace(/…|\.{3}|\s/g, " ").trim() || typed.trim();
+  return words.replace(/\\u\{([0-9a-f]{1,5})\}/g, (spelled, hex) => {
+    const character = String.fromCodePoint(parseInt(hex, 16));
+    return visible(character) === spelled ? character : spelled;
+  });
+}
 
-// The rule of the node's search: each word occurs in one of the names, in any case.
+const folded = (text) => text.toLowerCase().toUpperCase().normalize();
+
+// The rule of the node's search: each word occurs in one of the names, in any case, and with its
+// accents composed or not.
 export const matches = (query, ...names) =>
   wordsOf(folded(query)).every((word) => folded(names.join(" ")).includes(word));
 
@@ -166,6 +198,9 @@ export function route(path, query = {}) {
 
 const ANSWER_MS = 3000;
 
+// Why the node has refused the login. The browser then forgets it, so later refusals say less.
+let refusal = null;
+
 // Throws an Error with a few words on why there is no answer. Its cause is the HTTP status, if any.
 export async function ask(url) {
   let response;
@@ -176,9 +211,10 @@ export async function ask(url) {
   } catch {
     throw new Error("the node does not answer");
   }
+  refusal = response.status === 401 ? refusal ?? body : null;
   if (!response.ok) {
-    throw new Error(body.trim().slice(0, 300).replace(/\.$/, "") || `status ${response.status}`,
-      { cause: response.status });
+    const why = (refusal ?? body).trim().slice(0, 300).replace(/\.$/, "");
+    throw new Error(why || `status ${response.status}`, { cause: response.status });
   }
   return JSON.parse(body);
 }

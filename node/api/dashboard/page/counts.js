@@ -61,7 +61,7 @@ function show(kind, { sums, examined, isWhole, at }) {
     `${isWhole ? "" : "at least "}${plural(sums.size, kind)}`,
     sums.size > ROWS_MAX && `the largest ${ROWS_MAX}`,
     kind === "owner" && !isWhole && `only the first ${plural(examined, "lease")} are counted`,
-    asked[kind] && `as of ${clockTime(at)}`,
+    (asked[kind] || examined * REFRESH_MS_PER_LEASE > REFRESH_MS) && `as of ${clockTime(at)}`,
     kind === "owner" && hasRedis && "without Redis locks",
   ].filter(Boolean).join(" · "));
   $("counts").hidden &&= sums.size === 0;

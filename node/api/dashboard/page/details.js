@@ -1,6 +1,7 @@
 // The dialog about one key. While it is open, it shows the key's present lease, whoever has that.
-import { $, ask, duration, exact, html, plural, route, setChildren, setText, visible, withheld }
-  from "./common.js";
+import { $, ask, duration, exact, html, plural, route, saveFocus, setChildren, setText, visible,
+  withheld } from "./common.js";
+import { pausedMark } from "./times.js";
 import { whyFacts } from "./why.js";
 
 const REFRESH_MS = 1000;
@@ -10,6 +11,7 @@ let lastPermits = []; // of the last lease that the dialog has shown for this ke
 let refreshAt = 0;
 
 const code = (text) => html("code", {}, visible(text));
+const time = (text) => html("span", {}, text, pausedMark());
 
 // Text where the bytes are UTF-8, else hexadecimal.
 function opaque(hex) {
@@ -28,8 +30,9 @@ const leaseFacts = (lease) => ({
   "Owner": lease.hidden ? withheld() : code(lease.owner),
   "State": lease.state === "del" ? "in teardown (del)" : "held (own)",
   "Fencing token": code(lease.token),
-  "TTL": lease.ttl_ms && `${exact(lease.ttl_ms)} ms, of which ${exact(lease.left_ms)} are left`,
-  "Held for": duration(Number(lease.held_ms)),
+  "TTL": lease.ttl_ms &&
+    time(`${exact(lease.ttl_ms)} ms, of which ${exact(lease.left_ms)} are left`),
+  "Held for": time(duration(Number(lease.held_ms))),
   "Metadata": lease.meta && opaque(lease.meta),
   "Identity": lease.identity && opaque(lease.identity),
 });
@@ -83,6 +86,7 @@ export function showDetails(lease) {
   setText($("lease-error"), "");
   showFacts(lease.token && leaseFacts(lease));
   setChildren($("lease-why"));
+  $("lease").addEventListener("close", saveFocus(), { once: true });
   $("lease").showModal();
   refresh();
 }

@@ -80,10 +80,13 @@ function showUnknown(tone, verdict, why, heardAt) {
 }
 
 export function showUnreachable({ message, cause }, heardAt) {
-  const verdict = [401, 403].includes(cause) ? "Access refused" : "Node unreachable";
-  showUnknown("bad", verdict,
-    `${message[0].toUpperCase()}${message.slice(1)}. The rest of the cluster may be serving.`,
-    heardAt);
+  const why = `${message[0].toUpperCase()}${message.slice(1)}.`;
+  if ([401, 403].includes(cause)) {
+    showUnknown("bad", "Access refused", why, heardAt);
+  } else {
+    showUnknown("bad", "Node unreachable", `${why} The rest of the cluster may be serving.`,
+      heardAt);
+  }
 }
 
 export function showResting(heardAt) {

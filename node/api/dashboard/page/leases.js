@@ -1,11 +1,12 @@
 // The table of leases. The node examines a bounded part of its table for each request, so a search
 // asks again until it has a page. The node knows only the order of namespace and key. For any
 // other, the page fetches the first SORTED_MAX matches, sorts those, and says so if there are more.
-import { $, ask, duration, exact, html, idOfKey, matches, name, ownerName, plural, route,
-  setChildren, setPressed, setText, showItems, withheld } from "./common.js";
+import { $, ask, clockTime, duration, exact, html, idOfKey, matches, name, ownerName, plural,
+  queryOf, route, setChildren, setPressed, setText, showItems, withheld } from "./common.js";
 import { showDetails } from "./details.js";
 import { findHolders } from "./holders.js";
-import { permitKeyOf } from "./queues.js";
+import { learnPermits, permitsOf } from "./permits.js";
+import { pausedMark, trackAge } from "./times.js";
 import { countMatches } from "./total.js";
 import { onView, setView, view } from "./view.js";
 
@@ -27,6 +28,7 @@ const ORDERS = new Map(Object.entries({
 }).flatMap(([column, order]) => [[column, order], [`-${column}`, (a, b) => order(b, a)]]));
 
 const sortButtons = [...$("lease-table").tHead.querySelectorAll("button")];
+const setReadAt = trackAge($("lease-age"));
 
 let starts = [{}]; // where each page up to the shown one begins
 let nextStart = null;
@@ -39,11 +41,12 @@ let mayHavePermits = true;
 const isFiltered = () => Boolean(view.q.trim() || view.state || view.owner || view.namespace);
 
 function cells(lease) {
-  const permitKey = lease.permit ?? permitKeyOf(lease);
+  // The semaphore that the search has matched comes first.
+  const permits = [...new Set([lease.permit, ...permitsOf(lease)])].filter(Boolean).join(", ");
   const share = Math.min(1, lease.left_ms / lease.ttl_ms).toFixed(2);
   return [
     html("td", { class: "key" }, html("div", {},
-      permitKey ? html("span", { class: "tag permit", "data-tone": "good" }, name(permitKey))
+      permits ? html("span", { class: "tag permit", "data-tone": "good" }, name(permits))
         : new Text(), // the button must stay the second child
       html("button", { type: "button" }, name(lease.key)),
       lease.state === "del" && html("span", { class: "tag teardown" }, "teardown"))),
@@ -55,19 +58,34 @@ function cells(lease) {
     html("td", { class: "left" },
       lease.ttl_ms &&
         html("progress", { value: share, class: share < 0.25 ? "low" : "", "aria-hidden": true }),
-      duration(Number(lease.left_ms))),
-    html("td", { class: "held number" }, duration(Number(lease.held_ms))),
+      duration(Number(lease.left_ms)), pausedMark()),
+    html("td", { class: "held number" }, duration(Number(lease.held_ms)), pausedMark()),
   ];
 }
 
+const showLeases = () => showItems($("lease-rows"), leases, cells);
+
 function show(note, title, ...hint) {
-  showItems($("lease-rows"), leases, cells);
+  learnPermits(mayHavePermits ? leases : [], showLeases);
+  showLeases();
+  setReadAt();
+  $("lease-table").ariaBusy = null;
   $("lease-table").hidden = leases.length === 0;
   $("leases-empty").hidden = leases.length > 0;
   setChildren($("leases-empty"), html("strong", {}, title), ...hint);
   setText($("lease-note"), note);
   $("previous").setAttribute("aria-disabled", starts.length === 1);
   $("next").setAttribute("aria-disabled", !nextStart);
+}
+
+// Withdraws the answer to the earlier question, and ends its search. The rows stay, dimmed, so that
+// the page does not jump and the focus lasts.
+function showSearching() {
+  [run, refreshAt] = [run + 1, Infinity];
+  setReadAt();
+  $("lease-table").ariaBusy = "true";
+  setChildren($("leases-empty"), html("strong", {}, "Searching…"));
+  setText($("lease-note"), "Searching…");
 }
 
 // Words the number of matches. `total` is a count that may be some seconds old, or null.
@@ -127,7 +145,8 @@ function withHolders(found, holders, start) {
 
 async function search() {
   const own = ++run;
-  const { sort, ...filter } = { ...view, q: view.q.trim() };
+  const beganAt = Date.now();
+  const { sort, ...filter } = { ...view, q: queryOf(view.q) };
   const order = ORDERS.get(sort);
   const wanted = (order ? SORTED_MAX : PAGE) + 1; // one more tells whether there are more
   const found = [];
@@ -175,7 +194,14 @@ async function search() {
   const isLong = examined > REFRESHED_LEASES_MAX;
   refreshAt = isLong ? Infinity : Date.now() + REFRESH_MS * requests;
   showResult(total, shared.hasMore && "some holders of semaphores may be missing", isLong &&
-    `searched ${plural(examined, "lease")}; Enter in the search field repeats it`);
+    `searched ${plural(examined, "lease")}, as of ${clockTime(beganAt)}; ` +
+    "Enter in the search field repeats it");
+  setReadAt(beganAt);
+}
+
+function searchAnew() {
+  showSearching();
+  search();
 }
 
 export function refreshLeases({ status }) {
@@ -209,9 +235,11 @@ showControls();
 onView(() => {
   showControls();
   starts = [{}];
-  search();
+  nextStart = null;
+  searchAnew();
 });
 $("search").addEventListener("input", () => {
+  showSearching();
   clearTimeout(typing);
   typing = setTimeout(() => setView({ q: $("search").value }, true), TYPING_MS);
 });
@@ -236,14 +264,15 @@ $("filters").addEventListener("click", (event) => {
 $("previous").addEventListener("click", () => {
   if (starts.length > 1) {
     starts.pop();
-    search();
+    nextStart = null;
+    searchAnew();
   }
 });
 $("next").addEventListener("click", () => {
   if (nextStart) {
     starts.push(nextStart);
     nextStart = null;
-    search();
+    searchAnew();
   }
 });
 $("lease-rows").addEventListener("click", (event) => {
