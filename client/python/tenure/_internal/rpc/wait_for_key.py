@@ -1,4 +1,4 @@
-"""A ``take``, ``claim`` or ``acquire`` that waits: "Waiting" in docs/protocol.md, section 3.
+"""A ``take``, ``claim`` or ``acquire`` that waits: "Waiting in line" in docs/protocol.md.
 
 It stands in one of the ``lines`` until its turn comes. At the front it waits at the node, for which
 it needs a slot. If none is free, only the first of a line polls, which keeps its ticket.
