@@ -68,6 +68,7 @@ static const char *const cause_fields[CAUSE_NONE] = {
 
 static void collect_members(const struct status_sources *sources, struct member_list *out_list);
 static bool is_only_rumoured(const struct swim_member *known);
+static const struct members_row *find_up_at(const struct member_list *list, const char *address);
 static void add_causes(const struct status_sources *sources, const struct member_list *list,
                        struct fields *out);
 static void add_addresses_down(const struct member_list *list, const struct dispatch_health *health,
@@ -163,6 +164,15 @@ void status_add_member_metrics(const struct status_sources *sources, struct fiel
     free(list.rows);
 }
 
+bool status_has_member_up_at(const struct status_sources *sources, const char *address)
+{
+    struct member_list list;
+    collect_members(sources, &list);
+    bool is_up = find_up_at(&list, address) != nullptr;
+    free(list.rows);
+    return is_up;
+}
+
 /* Fills in the list of members, which is empty while this node belongs to no cluster. */
 static void collect_members(const struct status_sources *sources, struct member_list *out_list)
 {
@@ -201,6 +211,19 @@ static void collect_members(const struct status_sources *sources, struct member_
 static bool is_only_rumoured(const struct swim_member *known)
 {
     return known != nullptr && known->link != SWIM_LINK_UP && !known->confirmed;
+}
+
+/* Returns the member that is up and advertises `address`, or NULL. */
+static const struct members_row *find_up_at(const struct member_list *list, const char *address)
+{
+    for (unsigned i = 0; i < list->count && address[0] != '\0'; i++) {
+        const struct members_row *row = &list->rows[i];
+        if (row->configured && row->reach == MEMBERS_REACH_UP && row->about != nullptr &&
+            strcmp(row->about->address, address) == 0) {
+            return row;
+        }
+    }
+    return nullptr;
 }
 
 /* For each kind of problem (enum cause) that some member has, adds a status field with the names of

@@ -10,6 +10,7 @@ import pytest
 from clocks import WallClock
 from harness import Cluster, check, wait_until
 from hosts import CUT, Network
+from node_reports import findings, lines_of, states
 
 TTL_MS = 600000
 GRACE_MS = 2000
@@ -332,6 +333,31 @@ def case_spare_follows(rounds):
             cluster.wait_ready()
             wait_until(lambda: cluster.count_voters() == 3, "three voters")
     return f"{rounds} spares went on without a restart"
+
+
+def case_late_sidecar_blames_nobody():
+    """A sidecar is refused for 10 s before it follows a recovery. Then doctor blames no member."""
+    with Cluster(4, ready=False) as cluster:
+        survivor, *lost, sidecar = cluster.nodes
+        sidecar.options = ["--no-vote"]
+        cluster.start([survivor, *lost])
+        sidecar.start(join=cluster.entrance(survivor))
+        cluster.wait_ready()
+        kill_all(cluster)
+        recover(cluster, survivor)
+        survivor.start()
+        cluster.wait_ready([survivor])
+        for node in lost:
+            empty(node)
+            node.start(join=cluster.entrance(survivor))
+        cluster.wait_ready([survivor, *lost])
+        sidecar.start()
+        cluster.wait_ready()
+        check(lines_of(sidecar, "link_refused"), "the sidecar was never refused")
+        for node in cluster.nodes:
+            wait_until(lambda node=node: list(states(node).values()).count("up") == 4, "all are up")
+            found = findings(cluster, node)
+            check("link_refused" not in found, f"node {node.number}: {found}")
 
 
 def save(cluster, node, path):
