@@ -573,7 +573,8 @@ UNIT_WITH(test_recovery__refuses_where_nothing_is_left, disk_node_make_dir, disk
     assert_int_equal(recovery_look(dir, &found, &detail), STATUS_IN_USE);
     disk_node_close(&node);
     assert_int_equal(recovery_recover(dir, &OPTIONS, &found, &detail), STATUS_UNINITIALISED);
-    assert_non_null(strstr(detail.text, "no lease table"));
+    assert_non_null(strstr(detail.text, "no copy of the leases"));
+    assert_non_null(strstr(detail.text, "on a voter or a standby"));
 }
 
 /* --- restore ---------------------------------------------------------------------------------- */
