@@ -417,7 +417,7 @@ static void add_member(const struct status_sources *sources, const struct member
     fields_add_bool(out, "tls",
                     self || (row->reach == MEMBERS_REACH_UP && is_unlinked_sidecar(sources, row))
                         ? node_config_uses_tls(&sources->context->config)
-                        : links_peer_uses_tls(sources->context->links, row->id));
+                        : links_peer_used_tls(sources->context->links, row->id));
     fields_add_bool(out, "old_keys", has_old_keys(sources, list, row));
     fields_add_bool(out, "ephemeral", node_id_is_ephemeral(row->id));
 }

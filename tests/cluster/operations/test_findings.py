@@ -69,6 +69,24 @@ def case_finding_per_cause():
 
 
 @pytest.mark.timeout(180)
+def case_voter_replaced_at_its_address():
+    """What the members report of a dead voter whose successor has its name and address."""
+    with named_cluster() as cluster:
+        leader, (lost, other) = cluster.leader(), cluster.followers()
+        lost_id = lost.status()["node_id"]
+        wait_until(lambda: list(states(other).values()) == ["up"] * 3, "the followers are linked")
+        lost.kill()
+        shutil.rmtree(lost.data)
+        os.mkdir(lost.data)
+        lost.start(join=cluster.entrance(leader))
+        wait_until(lambda: (lost.status() or {}).get("role") == "standby", "it is a standby")
+        for node in (leader, other):
+            with node.api() as api:
+                tls = {member["id"]: member["tls"] for member in api.members()}
+            check(tls[lost_id] == cluster.tls, f"TLS of {lost_id}: {tls}")
+
+
+@pytest.mark.timeout(180)
 def case_wrong_advertise():
     """A sidecar that advertises an address where it is not blames that address, and not UDP."""
     with named_cluster() as cluster:
