@@ -73,6 +73,8 @@ static void add_causes(const struct status_sources *sources, const struct member
                        struct fields *out);
 static void add_addresses_down(const struct member_list *list, const struct dispatch_health *health,
                                struct fields *out);
+static void add_replaced(const struct member_list *list, const struct dispatch_health *health,
+                         struct fields *out);
 static bool has_namesake(const struct member_list *list, const struct members_row *row);
 static void add_names(const char *field, const char *names, struct fields *out);
 static void add_refusal(const struct status_sources *sources, const struct member_list *list,
@@ -261,6 +263,7 @@ static void add_causes(const struct status_sources *sources, const struct member
         fields_add_bool(out, "standstill", true);
     }
     add_addresses_down(list, &health, out);
+    add_replaced(list, &health, out);
 }
 
 /* Adds the addresses of the voters that are down, if a name does not tell one of them from another
@@ -281,6 +284,26 @@ static void add_addresses_down(const struct member_list *list, const struct disp
         }
     }
     add_names("addresses_voters_down", is_ambiguous ? addresses : "", out);
+}
+
+/* Adds the ids of the voters that are down, if a standby is up at the address of each. */
+static void add_replaced(const struct member_list *list, const struct dispatch_health *health,
+                         struct fields *out)
+{
+    char ids[NAMES_LEN] = "";
+    for (unsigned i = 0; i < list->count; i++) {
+        const struct members_row *row = &list->rows[i];
+        if (!row->configured || cause_of(list, row, health) != CAUSE_VOTER_DOWN) {
+            continue;
+        }
+        const struct members_row *successor =
+            row->about != nullptr ? find_up_at(list, row->about->address) : nullptr;
+        if (successor == nullptr || successor->role != ROLE_STANDBY) {
+            return;
+        }
+        append_name(ids, &(struct members_row){.id = row->id});
+    }
+    add_names("ids_voters_replaced", ids, out);
 }
 
 /* Returns true if a member at another address has the same name, as the default name is on hosts

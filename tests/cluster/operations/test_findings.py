@@ -84,6 +84,15 @@ def case_voter_replaced_at_its_address():
             with node.api() as api:
                 tls = {member["id"]: member["tls"] for member in api.members()}
             check(tls[lost_id] == cluster.tls, f"TLS of {lost_id}: {tls}")
+        new_id = lost.status()["node_id"]
+        for node in (leader, other):
+            wait_until(lambda node=node: states(node).get(new_id) == "up" and
+                       node.status()["standbys"] == 1, "the standby is known")
+            advice = wait_for_problems(cluster, node, ("degraded",))["degraded"]
+            check(f"`tenure cluster remove ID` for {lost_id}." in advice and
+                  not re.search("Start|add a node|refuses", advice), advice)
+        check(cluster.cli(leader, "cluster", "remove", lost_id)[0] == 0, "the advice works")
+        wait_for_problems(cluster, leader)
 
 
 @pytest.mark.timeout(180)
