@@ -18,7 +18,7 @@
 #define STEP_LEASES 500u
 
 /* A step ends early once it has folded this many bytes of names that are not ASCII, which takes up
- * to 4 ms. */
+ * to 4 ms, or 25 ms if hundreds of accents on one letter have to be sorted. */
 #define STEP_FOLDED_BYTES 32768u
 
 /* The most requests for leases or namespaces that a search makes to answer one HTTP request. */
@@ -553,9 +553,9 @@ static bool is_ascii(struct slice text)
     return bits < 0x80;
 }
 
-/* Copies up to `size` bytes of `text` with its case folded and its accents composed (NFC), and
- * returns their number. The C library would need a locale for that, which a static program may not
- * find. ASCII needs no allocation. */
+/* Copies up to `size` bytes of `text` with its case folded and its accents split off (NFD), and
+ * returns their number. Composing would hide "cafe" in a name that has it before an accent. The C
+ * library would need a locale, which a static program may not find. ASCII needs no allocation. */
 static size_t copy_folded(uint8_t *out, size_t size, struct slice text)
 {
     size_t len = min_u64(text.len, size);
@@ -568,7 +568,7 @@ static size_t copy_folded(uint8_t *out, size_t size, struct slice text)
     }
     uint8_t *folded = nullptr;
     utf8proc_ssize_t folded_len = utf8proc_map(text.base, (utf8proc_ssize_t)text.len, &folded,
-                                               UTF8PROC_CASEFOLD | UTF8PROC_COMPOSE);
+                                               UTF8PROC_CASEFOLD | UTF8PROC_DECOMPOSE);
     if (folded_len >= 0) { /* a query need not be UTF-8 */
         len = min_u64((size_t)folded_len, size);
         memcpy(out, folded, len);

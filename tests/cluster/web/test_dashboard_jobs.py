@@ -4,8 +4,9 @@ import pathlib
 import re
 import subprocess
 import sys
+import time
 
-from access_bed import Token, basic, change, grant, http_connection, with_token
+from access_bed import Token, basic, change, grant, http_connection, spread, with_token
 from browser import open_browser
 from dashboard_bed import HOUR_MS, SECRET, cluster_with_http, get, held_replies, open_dashboard
 from harness import check, wait_until
@@ -255,12 +256,49 @@ def case_dashboard_names_a_revoked_token() -> None:
                    "polls without the token, which the browser has forgotten")
         [said] = browser.texts("#summary")
         check("access token" in said and "password" not in said and "serving" not in said, said)
+        check("by itself" not in said, said)
 
-        # Only the page itself makes the browser ask for another login.
+        # Many clients send their login only after a challenge.
         for path in "/", "/api/overview":
             for secret, named in (token.secret, "access token"), ("wrong", "password"):
                 with http_connection(node) as connection:
                     connection.request("GET", path, headers=basic("viewer", secret))
                     reply = connection.getresponse()
                     check(reply.status == 401 and named in reply.read().decode(), f"no {named}")
-                    check(bool(reply.getheader("WWW-Authenticate")) == (path == "/"), path)
+                    check(reply.getheader("WWW-Authenticate", "").startswith("Basic "), path)
+        with http_connection(node) as connection:
+            connection.request("GET", "/api/overview", headers={"Tenure-No-Prompt": "1"})
+            check(connection.getresponse().getheader("WWW-Authenticate"), "each 401 challenges")
+
+
+def case_dashboard_card_without_a_table() -> None:
+    """A spare's card loses first the chosen key's namespace, and then the leader."""
+    with open_browser() as browser, cluster_with_http(2, "--voters", "1") as cluster:
+        leader, spare = cluster.nodes
+        for ns in "a", "b":
+            grant(leader, "viewer", "read", ns)
+            with leader.api(30) as api:
+                api.one("acquire", "job", ns=ns, owner="o", ttl_ms=HOUR_MS,
+                        **{"!permits": [{"key": f"{ns}-gpus", "limit": 4}]})
+        token = Token(leader, "viewer")
+        spread([spare], token.version)
+        spare.stop()
+        password = pathlib.Path(cluster.folder, "password")
+        password.touch(0o600)
+        password.write_text(SECRET * 2, encoding="ascii")
+        spare.options += ["--http-password-file", str(password)]
+        cluster.restart(spare)
+        cluster.wait_ready()
+        browser.open(f"http://viewer:{token.secret}@127.0.0.1:{spare.http_port}/")
+        browser.wait_for_all("td.key .permit", ["a-gpus", "b-gpus"])
+        browser.wait_for("#queue-note", "a-gpus: ")
+        change(leader, "revoke", principal="viewer", ns="a")
+        note = wait_until(lambda: [text for text in browser.texts("#queue-note")
+                                   if "a-gpus" not in text], "another note", pause_s=0.05)
+        check("b-gpus: " in note[0], f"the card says {note}")
+
+        leader.kill()
+        browser.wait_for("#queue-note", "Cannot list")
+        for _ in range(20):
+            check(not any(browser.texts("#queue-age")), "an age without a result")
+            time.sleep(0.2)

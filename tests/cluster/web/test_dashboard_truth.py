@@ -180,15 +180,17 @@ def check_search_takes_names_as_shown(browser, api):
         wait_until(lambda: browser.texts("td.key button") == keys and
                    not browser.texts("[aria-busy=true]"), f"{words!r} finds {keys}", pause_s=0.05)
 
-    decomposed, generated = "re\u0301sume\u0301", "worker-7:0123456789abcdef0123456789abcdef:42"
+    decomposed = "re\u0301sume\u0301"
+    generated = "worker.prod.eu:0123456789abcdef0123456789abcdef:42"
     for key, owner in ((decomposed, "x"), ("made", generated), ("in\u200bvisible", "x"),
-                       ("...", "x")):
+                       ("v1...v2", "x"), ("v2-v1", "x")):
         api.claim(key, owner=owner, ttl_ms=HOUR_MS)
     search("made", ["made"])
     [shown] = browser.texts("td.owner")
     check("…" in shown, f"{shown} is not shortened")
     for words, key in ((shown, "made"), ("R\u00c9SUM\u00c9", decomposed), ("e\u0301mile", "a"),
-                       (shown.replace("…", "..."), "made"), ("...", "..."),
+                       (shown.replace("…", "..."), "made"), ("v1...v2", "v1...v2"),
+                       ("sume", decomposed),
                        ("in\\u{200b}visible", "in\\u{200b}visible"),
                        (f"made\tdefault\u00a0{shown}", "made")):
         search(words, [key])

@@ -107,17 +107,20 @@ export const idOfKey = ({ ns, key }) => `${ns} ${key}`;
 
 export const wordsOf = (query) => query.split(" ").filter(Boolean);
 
+// An owner as `describe` shortens it. Any other three dots are part of a name.
+const DOTTED_OWNER = /(?<!\S)([!-~]{12})\.{3}([!-~]{8})(?!\S)/g;
+
 // Turns what was typed into a query, so that a name can be pasted as it is shown. The ends of a
 // shortened name become two words, and a character that visible() spells out becomes itself.
 export function queryOf(typed) {
-  const words = typed.replace(/…|\.{3}|\s/g, " ").trim() || typed.trim();
+  const words = typed.replace(DOTTED_OWNER, "$1 $2").replace(/…|\s/g, " ").trim() || typed.trim();
   return words.replace(/\\u\{([0-9a-f]{1,5})\}/g, (spelled, hex) => {
     const character = String.fromCodePoint(parseInt(hex, 16));
     return visible(character) === spelled ? character : spelled;
   });
 }
 
-const folded = (text) => text.toLowerCase().toUpperCase().normalize();
+const folded = (text) => text.toLowerCase().toUpperCase().normalize("NFD");
 
 // The rule of the node's search: each word occurs in one of the names, in any case, and with its
 // accents composed or not.
@@ -206,7 +209,10 @@ export async function ask(url) {
   let response;
   let body;
   try {
-    response = await fetch(url, { signal: AbortSignal.timeout(ANSWER_MS) });
+    response = await fetch(url, {
+      headers: { "Tenure-No-Prompt": "1" }, // the request would hang behind a prompt for a login
+      signal: AbortSignal.timeout(ANSWER_MS),
+    });
     body = await response.text();
   } catch {
     throw new Error("the node does not answer");

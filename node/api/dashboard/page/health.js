@@ -72,17 +72,17 @@ export function showHealth(overview) {
 }
 
 // Withdraws the verdict and the findings, which may no longer be true.
-function showUnknown(tone, verdict, why, heardAt) {
+function showUnknown(tone, verdict, why, heardAt, reconnects = true) {
   const since = heardAt ? ` What you see below is from ${clockTime(heardAt)}.` : "";
   document.body.classList.add("stale");
-  show(tone, verdict, `${why}${since} This page reconnects by itself.`);
+  show(tone, verdict, `${why}${since}${reconnects ? " This page reconnects by itself." : ""}`);
   setChildren($("findings"));
 }
 
 export function showUnreachable({ message, cause }, heardAt) {
   const why = `${message[0].toUpperCase()}${message.slice(1)}.`;
   if ([401, 403].includes(cause)) {
-    showUnknown("bad", "Access refused", why, heardAt);
+    showUnknown("bad", "Access refused", why, heardAt, cause === 403); // 401 ends the login
   } else {
     showUnknown("bad", "Node unreachable", `${why} The rest of the cluster may be serving.`,
       heardAt);
