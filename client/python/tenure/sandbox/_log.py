@@ -21,11 +21,10 @@ def log(level: int, message: str, *values: object, exc_info: bool = False, **fie
     """``fields`` become attributes of the record, also if the record factory has set them."""
     try:
         if _logger.isEnabledFor(level):
-            caller = sys._getframe(1)
+            path, line, function, _ = _logger.findCaller(stacklevel=2)
             record = _logger.makeRecord(
-                _logger.name, level, caller.f_code.co_filename, caller.f_lineno, message,
-                tuple(map(_escaped, values)), sys.exc_info() if exc_info else None,
-                caller.f_code.co_name,
+                _logger.name, level, path, line, message, tuple(map(_escaped, values)),
+                sys.exc_info() if exc_info else None, function,
             )
             vars(record).update(fields)
             _logger.handle(record)
