@@ -17,7 +17,6 @@
 enum culprit {
     CULPRIT_CLIENT,
     CULPRIT_PEER, /* the note waits for EVENT_NOTES_LASTING_NS */
-    CULPRIT_LINK, /* the same, and it ends as soon as a member is up at the refused address */
     CULPRIT_JOIN, /* the note ends as soon as this node has joined */
 };
 
@@ -59,9 +58,10 @@ static const struct row {
      "The process that runs the scripts of Redis clients was ended, and a script may have failed.",
      "The node starts a new process by itself. If this recurs, find the script that exceeds the "
      "limits in redis-reference.md, \"Scripts\"."},
-    {NAMES("link_refused"), CULPRIT_LINK, {"address", "why"},
+    {NAMES("link_refused"), CULPRIT_PEER, {"address", "why"},
      "Connections between this node and another keep being refused.",
-     "Run `tenure doctor` on the host at that address. If its node was removed or belongs to "
+     "Run `tenure doctor` on the host at that address. Leave its node running if it is a healthy "
+     "member: this note ends two minutes after the last refusal. If it was removed or belongs to "
      "another cluster, stop that node."},
     {NAMES("gossip_key_unknown"), CULPRIT_PEER, {"key"},
      "Gossip keeps arriving with a key that this node lacks.",
@@ -105,7 +105,6 @@ struct streak {
 
 struct event_notes {
     struct streak streaks[ROW_COUNT];
-    char refused_address[DETAIL_LEN];
 };
 
 static bool is_going_on(const struct streak *streak, uint64_t now_ns);
@@ -140,31 +139,17 @@ void event_notes_record(struct event_notes *notes, const struct log_line *line, 
             }
         }
     }
-    for (unsigned i = 0; i < line->field_count && rows[idx].culprit == CULPRIT_LINK; i++) {
-        const struct log_field *field = &line->fields[i];
-        if (strcmp(field->name, "address") == 0) {
-            (void)snprintf(notes->refused_address, DETAIL_LEN, "%.*s",
-                           (int)min_u64(field->text.len, DETAIL_LEN),
-                           (const char *)field->text.base);
-        }
-    }
 }
 
-const char *event_notes_refused_address(const struct event_notes *notes)
-{
-    return notes->refused_address;
-}
-
-void event_notes_add_status(const struct event_notes *notes, struct event_notes_cures cures,
-                            uint64_t now_ns, struct fields *out)
+void event_notes_add_status(const struct event_notes *notes, bool has_cluster, uint64_t now_ns,
+                            struct fields *out)
 {
     for (size_t i = 0; i < ROW_COUNT; i++) {
         const struct row *row = &rows[i];
         const struct streak *streak = &notes->streaks[i];
         bool is_brief = streak->last_ns - streak->first_ns < EVENT_NOTES_LASTING_NS;
         if (!is_going_on(streak, now_ns) || (row->culprit == CULPRIT_PEER && is_brief) ||
-            (row->culprit == CULPRIT_LINK && (is_brief || cures.is_refused_up)) ||
-            (row->culprit == CULPRIT_JOIN && cures.has_cluster)) {
+            (row->culprit == CULPRIT_JOIN && has_cluster)) {
             continue;
         }
         char what[WHAT_LEN];

@@ -1,8 +1,8 @@
 /* Notes for `tenure doctor` about faults that a node knows only as events in its log, such as a
  * client that keeps using a revoked token. A note has the name of its event.
  *
- * The node can seldom see that such a fault has been repaired, so a note ends when its event has
- * not recurred for EVENT_NOTES_QUIET_NS. */
+ * The node cannot see that such a fault has been repaired, so a note ends when its event has not
+ * recurred for EVENT_NOTES_QUIET_NS. */
 #ifndef NODE_SERVER_STATUS_EVENT_NOTES_H_
 #define NODE_SERVER_STATUS_EVENT_NOTES_H_
 
@@ -18,23 +18,15 @@
 struct event_notes;
 struct fields;
 
-/* The repairs that the node can see, each of which ends some notes at once. */
-struct event_notes_cures {
-    bool has_cluster;   /* ends the notes about joining one */
-    bool is_refused_up; /* a member is up at event_notes_refused_address() */
-};
-
 struct event_notes *event_notes_create(void);
 void event_notes_destroy(struct event_notes *notes);
 
 /* Remembers a warning or an error of the log. Ignores an event that has no note. */
 void event_notes_record(struct event_notes *notes, const struct log_line *line, uint64_t now_ns);
 
-/* Returns the address in the last event `link_refused`, or "" if there was none. */
-const char *event_notes_refused_address(const struct event_notes *notes);
-
-/* Appends the fields `note_NAME` and `advice_NAME` of each note that stands. */
-void event_notes_add_status(const struct event_notes *notes, struct event_notes_cures cures,
-                            uint64_t now_ns, struct fields *out);
+/* Appends the fields `note_NAME` and `advice_NAME` of each note that stands. `has_cluster` ends the
+ * notes about joining one. */
+void event_notes_add_status(const struct event_notes *notes, bool has_cluster, uint64_t now_ns,
+                            struct fields *out);
 
 #endif

@@ -48,9 +48,6 @@ const struct fsm *status_counted_table(const struct status_sources *sources);
  * the members' metrics, the warnings and notes, and the warnings' metrics. */
 void status_add_members(const struct status_sources *sources, struct fields *out);
 void status_add_member_metrics(const struct status_sources *sources, struct fields *out);
-
-/* Returns true if a member is up and advertises `address`. */
-bool status_has_member_up_at(const struct status_sources *sources, const char *address);
 void status_add_warnings(const struct status_sources *sources, struct fields *out);
 void status_add_warning_metrics(const struct status_sources *sources, struct fields *out);
 

@@ -166,15 +166,6 @@ void status_add_member_metrics(const struct status_sources *sources, struct fiel
     free(list.rows);
 }
 
-bool status_has_member_up_at(const struct status_sources *sources, const char *address)
-{
-    struct member_list list;
-    collect_members(sources, &list);
-    bool is_up = find_up_at(&list, address) != nullptr;
-    free(list.rows);
-    return is_up;
-}
-
 /* Fills in the list of members, which is empty while this node belongs to no cluster. */
 static void collect_members(const struct status_sources *sources, struct member_list *out_list)
 {

@@ -242,12 +242,9 @@ void status_add_warnings(const struct status_sources *sources, struct fields *ou
         }
     }
     fields_add_text(out, "warnings", names);
-    const char *refused = event_notes_refused_address(sources->event_notes);
-    const struct event_notes_cures cures = {
-        .has_cluster = sources->context->view.state != REPLICA_STATE_EMPTY,
-        .is_refused_up = refused[0] != '\0' && status_has_member_up_at(sources, refused),
-    };
-    event_notes_add_status(sources->event_notes, cures, loop_clock_ns(), out);
+    event_notes_add_status(sources->event_notes,
+                           sources->context->view.state != REPLICA_STATE_EMPTY, loop_clock_ns(),
+                           out);
 }
 
 void status_add_warning_metrics(const struct status_sources *sources, struct fields *out)

@@ -336,7 +336,8 @@ def case_spare_follows(rounds):
 
 
 def case_late_sidecar_blames_nobody():
-    """A sidecar is refused for 10 s before it follows a recovery. Then doctor blames no member."""
+    """A sidecar is refused for 10 s before it follows a recovery. The note that doctor shows for
+    a while afterwards must not advise stopping the healthy member at that address."""
     with Cluster(4, ready=False) as cluster:
         survivor, *lost, sidecar = cluster.nodes
         sidecar.options = ["--no-vote"]
@@ -354,10 +355,12 @@ def case_late_sidecar_blames_nobody():
         sidecar.start()
         cluster.wait_ready()
         check(lines_of(sidecar, "link_refused"), "the sidecar was never refused")
+        notes = []
         for node in cluster.nodes:
             wait_until(lambda node=node: list(states(node).values()).count("up") == 4, "all are up")
-            found = findings(cluster, node)
-            check("link_refused" not in found, f"node {node.number}: {found}")
+            notes += filter(None, [findings(cluster, node).get("link_refused")])
+        check(notes, "no node has the note")
+        check(all("Leave its node running" in str(note) for note in notes), notes)
 
 
 def save(cluster, node, path):

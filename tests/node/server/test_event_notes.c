@@ -20,8 +20,7 @@ static const char *note_at(const struct event_notes *notes, bool has_cluster, ui
     static char text[1024];
     struct fields status;
     fields_init(&status);
-    event_notes_add_status(notes, (struct event_notes_cures){.has_cluster = has_cluster}, now_ns,
-                           &status);
+    event_notes_add_status(notes, has_cluster, now_ns, &status);
     text[0] = '\0';
     if (status.count > 0) {
         assert_int_equal(status.count, 2);
@@ -58,23 +57,6 @@ UNIT(test_event_notes__of_a_peer_stands_only_once_its_event_has_lasted)
         assert_non_null(strstr(note_at(notes, true, now_ns), "; peer: 00000000000000ab."));
         now_ns += EVENT_NOTES_QUIET_NS;
     }
-    event_notes_destroy(notes);
-}
-
-UNIT(test_event_notes__of_a_refused_link_stands_until_a_member_is_up_there)
-{
-    struct event_notes *notes = event_notes_create();
-    record(notes, "link_refused", log_text("address", "a:1"), 0);
-    assert_string_equal(note_at(notes, true, 0), "");
-    record(notes, "link_refused", log_text("address", "b:2"), EVENT_NOTES_LASTING_NS);
-    assert_non_null(strstr(note_at(notes, true, EVENT_NOTES_LASTING_NS), "address: b:2"));
-    assert_string_equal(event_notes_refused_address(notes), "b:2");
-    struct fields status;
-    fields_init(&status);
-    event_notes_add_status(notes, (struct event_notes_cures){.is_refused_up = true},
-                           EVENT_NOTES_LASTING_NS, &status);
-    assert_int_equal(status.count, 0);
-    fields_deinit(&status);
     event_notes_destroy(notes);
 }
 
