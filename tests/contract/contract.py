@@ -37,10 +37,11 @@ def expect(condition, text):
 
 
 class Player:
-    """Plays the tables through one path."""
+    """Plays the tables through one path. A new key counts as unowned since the bootstrap, so the
+    grace that is left depends on the cluster's age. `age_ms` returns a bound on that age."""
 
-    def __init__(self, path):
-        self.path = path
+    def __init__(self, path, age_ms=lambda: 100000):
+        self.path, self.age_ms = path, age_ms
         self.is_http = "http" in path.kinds
         self.checks = self.wrong = 0
         self.cells = set()
@@ -129,8 +130,7 @@ class Player:
                   "identity": b"A"}
         expect(held == wanted, f"expected {wanted}, got {held}")
 
-    @staticmethod
-    def expect_reply(reply, words, before, held, after):
+    def expect_reply(self, reply, words, before, held, after):
         """What the caller is told."""
         outcome = words[0]
         expect(reply.get("outcome") == outcome, f"expected {outcome}, got {reply}")
@@ -147,7 +147,7 @@ class Player:
                 return
         if outcome == "GRACE":
             left = reply["grace_ms_left"]
-            expect(400000 < left <= 500000, f"grace left in {reply}")
+            expect(500000 - self.age_ms() < left <= 500000, f"grace left in {reply}")
         # A refusal names who has it, a takeover whom it was taken from.
         if outcome in ("GRACE", "LAPSED", "RELEASED") or held is None:
             expect(reply["holder"] is None, f"nobody to name in {reply}")

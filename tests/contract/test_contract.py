@@ -1,4 +1,6 @@
 """The tables of contract.py, played through each path."""
+import time
+
 import pytest
 
 import interfaces
@@ -31,8 +33,8 @@ def cluster_paths(cluster, wanted):
                                          node.socket_path)
 
 
-def play(path):
-    player = Player(path)
+def play(player):
+    path = player.path
     try:
         player.play()
     finally:
@@ -45,13 +47,14 @@ def play(path):
 @pytest.mark.quick
 @pytest.mark.usefixtures("build")
 def case_state_machine():
-    play(interfaces.StateMachine(interfaces.driver_path()))
+    play(Player(interfaces.StateMachine(interfaces.driver_path())))
 
 
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("kind", ["api", "port", "http", "cli"])
 def case_contract(kind):
+    began_s = time.monotonic()
     # Three voters, two standbys and a spare.
     with Cluster(6, options=["--http", "127.0.0.1:0"], with_api=True) as cluster:
         for path in cluster_paths(cluster, kind):
-            play(path)
+            play(Player(path, age_ms=lambda: (time.monotonic() - began_s) * 1000))
