@@ -73,9 +73,9 @@ export function saveFocus() {
       return; // it is not lost
     }
     const row = body.rows[Math.min(rowIndex, body.rows.length - 1)];
-    const heir = row?.cells[column].querySelector("button") ?? row?.querySelector("button") ??
+    const nearest = row?.cells[column].querySelector("button") ?? row?.querySelector("button") ??
       body.closest("[tabindex]");
-    (focused.isConnected ? focused : heir).focus({ preventScroll: true });
+    (focused.isConnected ? focused : nearest).focus({ preventScroll: true });
   };
 }
 

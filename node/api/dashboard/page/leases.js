@@ -199,7 +199,7 @@ async function search() {
   setReadAt(beganAt);
 }
 
-function searchAnew() {
+function startSearch() {
   showSearching();
   search();
 }
@@ -236,7 +236,7 @@ onView(() => {
   showControls();
   starts = [{}];
   nextStart = null;
-  searchAnew();
+  startSearch();
 });
 $("search").addEventListener("input", () => {
   showSearching();
@@ -265,14 +265,14 @@ $("previous").addEventListener("click", () => {
   if (starts.length > 1) {
     starts.pop();
     nextStart = null;
-    searchAnew();
+    startSearch();
   }
 });
 $("next").addEventListener("click", () => {
   if (nextStart) {
     starts.push(nextStart);
     nextStart = null;
-    searchAnew();
+    startSearch();
   }
 });
 $("lease-rows").addEventListener("click", (event) => {
