@@ -119,15 +119,16 @@ void sim_holders_excuse(const struct sim_node *node)
     node->sim->holders->excused |= 1u << node->idx;
 }
 
-void sim_holders_check(struct sim *sim)
+const char *sim_holders_loser(const struct sim *sim)
 {
     for (unsigned i = 0; i < sim->holders->holder_count; i++) {
         const struct caller *holder = &sim->holders->callers[i];
         if (sim->clock.now_ns >= holder->until_ns &&
             (sim->holders->excused >> holder->node->idx & 1) == 0) {
-            sim_fail(sim, "%s at node %u has lost its lease", holder->name, holder->node->idx);
+            return holder->name;
         }
     }
+    return nullptr;
 }
 
 void sim_holders_end(struct sim *sim)

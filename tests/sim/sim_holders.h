@@ -13,8 +13,8 @@ void sim_holders_begin(struct sim *sim, uint32_t ttl_ms, bool has_tenant);
 /* Reports that the node is about to be lost, so that its holders may lose their leases. */
 void sim_holders_excuse(const struct sim_node *node);
 
-/* Fails the run if a holder has reached its local deadline. */
-void sim_holders_check(struct sim *sim);
+/* Returns the name of a holder that has reached its local deadline, or nullptr. */
+const char *sim_holders_loser(const struct sim *sim);
 
 /* Stops new calls. sim_destroy() frees the holders, once no node has a call of theirs. */
 void sim_holders_end(struct sim *sim);
