@@ -43,6 +43,7 @@ def copy_programs(cluster, folder):
 
 
 @pytest.mark.engine
+@pytest.mark.timeout(900)  # It may have to make its image first.
 def case_gateway_unit():
     """With the default KillMode, the command's teardown gets its grants."""
     system = platform.freedesktop_os_release()
