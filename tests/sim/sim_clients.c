@@ -7,7 +7,9 @@
 #include "client/lease/held_lease.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
+#include "fsm/base/limit.h"
 #include "fsm/base/units.h"
+#include "node/router/waiters.h"
 #include "tests/sim/sim_check.h"
 #include "tests/sim/sim_history.h"
 #include "tests/sim/sim_limits.h"
@@ -265,6 +267,19 @@ static void again(struct sim_client *client)
     sim_at(client->node, sim->clock.now_ns + SOCKET_NS + think_ns, next_call, client);
 }
 
+/* Returns true if the client wants to wait, and other clients have all of its node's places for
+ * that. A node refuses it rightly then, and with a small limit it may do so each time. */
+static bool is_crowded_out(const struct sim_client *client)
+{
+    unsigned waiting = 0;
+    for (unsigned i = 0; i < client->sim->client_count; i++) {
+        const struct sim_client *other = &client->sim->clients[i];
+        bool waits = other->asked && !other->answered && other->request.wait_ms > 0;
+        waiting += other->node == client->node && waits ? 1 : 0;
+    }
+    return client->request.wait_ms > 0 && waiting >= LIMIT(WAITERS_MAX);
+}
+
 static void next_call(void *arg)
 {
     struct sim_client *client = arg;
@@ -307,6 +322,7 @@ static void next_call(void *arg)
     if (st != STATUS_OK) {
         sim_waits_end(sim, client->idx);
         count_status(client, st);
+        client->served = client->served || (st == STATUS_OVERLOADED && is_crowded_out(client));
         learn_nothing(client, status_api_error(st), false);
         again(client);
         return;
