@@ -3,7 +3,7 @@
  *
  * The trouble is mild enough for a quorum to commit within a third of the holders' TTL. So progress
  * is demanded while it lasts: no holder of sim_holders.h loses its lease, and elections stay few.
- * One loss is an expected failure, which the run prints: see is_loss_expected(). */
+ * One kind of loss is an expected failure, which the run prints: see is_loss_expected(). */
 #ifndef TESTS_SIM_SIM_TROUBLE_H_
 #define TESTS_SIM_SIM_TROUBLE_H_
 
